@@ -36,6 +36,11 @@ pub(crate) trait Source<T> {
     /// next call.
     fn exchange(&mut self, scheduler: &mut Scheduler<T>) -> Result<Duration>;
 
+    /// A timeout for handlers that replaces the one from the start of the run.
+    fn timeout(&self) -> Option<Duration> {
+        None
+    }
+
     /// Takes back a window whose record gets no further attempt. Returns false if the run has to end instead.
     fn give_up(&mut self, scheduler: &mut Scheduler<T>, window: u64, is_permanent: bool) -> bool;
 
@@ -183,6 +188,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
             if let Poll::Ready(outcome) = slot.start(|| handler(item)) {
                 self.ended(slot, task, outcome);
             } else {
+                self.timeout = self.source.timeout().unwrap_or(self.timeout);
                 let deadline = self.now().after(self.timeout);
                 self.busy.push(Busy { slot, task, deadline });
             }

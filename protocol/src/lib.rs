@@ -36,5 +36,12 @@ pub use raw_record::{HeaderFields, RawHeaders, RawRecord, RecordFields};
 pub use record::{Record, RecordError, RecordIter};
 pub use varint::{FieldError, put_unsigned, take_unsigned};
 
+/// The tagged field with which links and restore points carry a queue. A Fetch with it also gets records that are not
+/// due. The requests about the offsets of share groups have the state of deliveries in it.
+pub const CARRY_TAG: i32 = 10_020;
+
+/// The tagged field of a ShareGroupHeartbeat response with a queue's `share.worker.max.lock.ms`, as an int64.
+pub const LOCK_LIMIT_TAG: i32 = 10_021;
+
 /// The tagged field of a Metadata response in which a broker names itself if others would serve the client better.
 pub const AVOID_TAG: i32 = 10_006;

@@ -57,6 +57,15 @@ pub struct ConditionalConfig {
     pub keeps_values: bool,
 }
 
+/// The queues whose jobs a log holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueConfig {
+    /// The ids of their share groups (`queue.names`). There is at least one.
+    pub names: Vec<Arc<str>>,
+    /// The size of one queue's unfinished jobs above which producers are refused (`queue.max.bytes`).
+    pub max_bytes: u64,
+}
+
 /// The sizes of the units in the store. Only tests change them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierSizes {
@@ -90,6 +99,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// Log size above which the oldest segments are deleted (`retention.bytes`). A negative value means no limit.
     pub retention_bytes: i64,
+    /// The queues that the leader asks before retention deletes records; `None` if the topic has none.
+    pub queues: Option<Arc<QueueConfig>>,
     /// The settings of compaction; `None` if the log is not compacted.
     pub compaction: Option<CompactionConfig>,
     /// The settings of conditional appends; `None` if the topic has none.
@@ -149,6 +160,7 @@ impl Default for LogConfig {
             segment_jitter_ms: 0,
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
+            queues: None,
             compaction: None,
             conditional: None,
             tier: None,

@@ -42,7 +42,7 @@ pub use aborted::AbortedTransaction;
 pub use check::{Finding, LogCheck, Severity, check_log};
 pub use cleaner::{Cleaner, CleanerStats, Ticket};
 pub use compaction::{Pass, PassEnd, PassResult};
-pub use config::{CompactionConfig, ConditionalConfig, LogConfig, TierSizes};
+pub use config::{CompactionConfig, ConditionalConfig, LogConfig, QueueConfig, TierSizes};
 pub use corruption::{CORRUPTION_ADVICE, Corruption, name_corruption};
 pub use disk::{
     CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, WriteGuarantee, mapped_count, send_mapped,

@@ -96,6 +96,13 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
         [{AGE: "1000+60x60", LAG: "0+100x60"}],
         [{AGE: "1000+60x60", LAG: "5x60"}, {AGE: "1000x60", LAG: "9000-100x60"}, {AGE: "5x60", LAG: "0+100x60"}],
     ),
+    "QueueFallsBehind": ([{"queue_oldest_due_seconds": "0+60x60"}], [{"queue_oldest_due_seconds": "60x59 3600"}]),
+    "QueueWithoutWorkers": (
+        [{"queue_waiting_jobs": ONE, "queue_workers": ZERO}],
+        [{"queue_waiting_jobs": values, "queue_workers": values} for values in (ZERO, ONE)],
+    ),
+    "QueueHasDeadJobs": flag("queue_dead_jobs", BLIP),
+    "JobsLost": event("queue_lost_jobs"),
     "JobsGivenUp": event("share_records_given_up_total"),
     "DeadLettersWait": flag("share_records_awaiting_letter", BLIP),
     "TransactionStaysOpen": (
@@ -156,6 +163,7 @@ def check_boards(cluster: Cluster, port: int) -> None:
     empty = [target["expr"] for board in boards for panel in board["panels"] for target in panel["targets"]]
     count = len(empty)
     cluster.run("topic", "create", "orders", "--partitions", "6", "--replication-factor", "3")
+    cluster.run("queue", "create", "mails")
     producer = Producer(cluster.librdkafka)
     consumer = Consumer(cluster.librdkafka | {"group.id": "billing", "auto.offset.reset": "earliest"})
     consumer.subscribe(["orders"])

@@ -185,6 +185,10 @@ def groups_and_backups(api: Api) -> None:
     api("patch_groups_id_offsets", "readers", body={"offsets": [{"topic": "orders", "partition": 0, "offset": 2}]})
     api("get_groups_id", "readers")
     api("put_queues_id", "jobs", body={"partitions": 1})
+    api("post_topics_name_records", "jobs", body={"records": [{"value": "a"}]})
+    receipt = api("post_queues_id_take", "jobs", body={})["jobs"][0]["receipt"]
+    api("post_queues_id_renew", "jobs", body={"receipt": receipt})
+    api("post_queues_id_acknowledge", "jobs", body={"receipt": receipt, "outcome": "accept"})
     api("post_queues_id_redrive", "jobs", body={})
     api.each("get_groups get_queues get_transactions")
     api.each("get_queues_id delete_queues_id", "jobs")

@@ -1,4 +1,4 @@
-"""Checks a job queue with the share consumers of Java, franz-go and Millrace: `queues.py BINARY [PART]...`.
+"""Checks a job queue with workers in Java, Go, Python, Node and Rust: `queues.py BINARY [PART]...`.
 
 A worker sends its name and each job's value to a stand-in for its database. The answer 0 accepts the job, and 65
 rejects it. Any other answer releases it, and so does a failed connection.
@@ -7,7 +7,10 @@ rejects it. Any other answer releases it, and so does a failed connection.
 from __future__ import annotations
 
 import argparse
+import os
 import random
+import re
+import signal
 import socketserver
 import subprocess
 import sys
@@ -15,14 +18,14 @@ import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from confluent_kafka import KafkaError, Message, Producer
 
 from adoption_clients import read
-from brokers import Cluster, free_port, until
+from brokers import Cluster, clean_environment, free_port, until
 from conditional_clients import go_program
 from machine import ROOT
 from tiered import run
@@ -30,6 +33,8 @@ from tiered_tools import JAVA, kafka_jars
 
 QUEUE = "jobs"
 KEYS, KILLS, OUTAGE_SECONDS = 60, 9, 30
+# The seconds of each job, in two queues for each client.
+SLOW_JOBS = {"short": [1] * 200, "long": [180] * 3}
 
 
 @dataclass
@@ -76,32 +81,35 @@ def database(port: int, jobs: list[Job]) -> Iterator[None]:
             server.shutdown()
 
 
+def clients() -> dict[str, list[str]]:
+    """Returns the commands of the workers in Java and Go. After the port, `defaults` drops their own settings."""
+    return {
+        "java": [*JAVA, "-cp", kafka_jars(), str(ROOT / "testing/checks/workers/Worker.java")],
+        "franz-go": [go_program("bench/clients/franz-go", "testing/checks/workers/worker.go")],
+    }
+
+
 @contextmanager
-def workers(options: argparse.Namespace, cluster: Cluster, port: int) -> Iterator[None]:
-    """Runs one worker of each client, none of which may end."""
-    script = f'exec 3<>/dev/tcp/127.0.0.1/{port} && echo "millrace $0" >&3 && read -r code <&3 && exit "$code"'
-    commands = [
-        [
-            *JAVA,
-            "-cp",
-            kafka_jars(),
-            str(ROOT / "testing/checks/workers/Worker.java"),
-            cluster.bootstrap,
-            QUEUE,
-            str(port),
-        ],
-        [go_program("bench/clients/franz-go", "testing/checks/workers/worker.go"), cluster.bootstrap, QUEUE, str(port)],
-        [str(options.worker), cluster.bootstrap, QUEUE, "bash", "-c", script],
-    ]
-    log = cluster.folder / "workers.log"
+def running(cluster: Cluster, queue: str, commands: list[list[str]]) -> Iterator[None]:
+    """Runs workers of `queue`, none of which may end."""
+    log = cluster.folder / f"{queue}.log"
     with ExitStack() as stack:
         file = stack.enter_context(log.open("wb"))
         processes = [stack.enter_context(subprocess.Popen(command, stdout=file, stderr=file)) for command in commands]
         for process in processes:
             stack.callback(process.kill)
-        until("the workers", lambda: len(cluster.http("GET", f"/api/v1/groups/{QUEUE}")[1]["members"]) == len(commands))
+        until("the workers", lambda: len(cluster.http("GET", f"/api/v1/groups/{queue}")[1]["members"]) == len(commands))
         yield
         assert all(process.poll() is None for process in processes), log.read_text()[-3000:]
+
+
+@contextmanager
+def workers(options: argparse.Namespace, cluster: Cluster, port: int) -> Iterator[None]:
+    """Runs one worker of each client."""
+    script = f'exec 3<>/dev/tcp/127.0.0.1/{port} && echo "millrace $0" >&3 && read -r code <&3 && exit "$code"'
+    commands = [[*command, cluster.bootstrap, QUEUE, str(port)] for command in clients().values()]
+    with running(cluster, QUEUE, [*commands, [str(options.worker), cluster.bootstrap, QUEUE, "bash", "-c", script]]):
+        yield
 
 
 @contextmanager
@@ -132,18 +140,18 @@ def producing(cluster: Cluster, jobs: list[Job], answers: Callable[[], list[int]
     assert producer.flush(60) == 0
 
 
-def drain(cluster: Cluster) -> dict[int, float]:
+def drain(cluster: Cluster, name: str = QUEUE, seconds: float = 240) -> dict[int, float]:
     """Waits until the queue is empty. Returns the time of each dead job's first letter."""
 
     def is_empty() -> bool:
-        status, queue = cluster.http("GET", f"/api/v1/queues/{QUEUE}")
+        status, queue = cluster.http("GET", f"/api/v1/queues/{name}")
         return status == 200 and all(
             queue[it] == 0 for it in ("waiting", "delayed", "running", "retrying", "awaiting_letter")
         )
 
-    until("an empty queue", is_empty, 240)
+    until(f"an empty queue {name}", is_empty, seconds)
     letters: dict[int, float] = {}
-    for letter in read(cluster, f"dlq.{QUEUE}"):
+    for letter in read(cluster, f"dlq.{name}"):
         letters.setdefault(int(letter.value() or b""), letter.timestamp()[1] / 1000)
     return letters
 
@@ -215,7 +223,61 @@ def outage(options: argparse.Namespace) -> str:
     return summary
 
 
-PARTS: dict[str, Callable[[argparse.Namespace], str]] = {"kills": kills, "outage": outage}
+def once(options: argparse.Namespace) -> str:
+    """With the defaults of the queue and of each client, jobs of 1 s and of 3 minutes run once."""
+    port = free_port()
+    jobs: list[Job] = []
+    commands = {**clients(), "python": [sys.executable, str(ROOT / "testing/checks/queue_worker.py")]}
+    queues = {f"{client}-{kind}": (client, times) for client in commands for kind, times in SLOW_JOBS.items()}
+    with Cluster(options.binary, size=1) as cluster, database(port, jobs), ExitStack() as stack:
+        for queue, (client, times) in queues.items():
+            cluster.run("queue", "create", queue)
+            command = [*commands[client], cluster.bootstrap, queue, str(port), "defaults"]
+            # The second worker would get a job whose lock has ended too soon.
+            stack.enter_context(running(cluster, queue, [command] * 2))
+            numbers = range(len(jobs), len(jobs) + len(times))
+            jobs.extend(Job(queue, 0, [0], seconds) for seconds in times)
+            cluster.run("produce", queue, text="".join(f"{number}\n" for number in numbers))
+        for queue in queues:
+            assert not drain(cluster, queue, 600), f"{queue} has dead jobs"
+    wrong = Counter((job.key, len(job.attempts)) for job in jobs if len(job.attempts) != 1)
+    assert not wrong, f"jobs by queue and number of runs: {wrong}"
+    return f"{len(jobs)} jobs in {len(queues)} queues have each run once"
+
+
+@contextmanager
+def example(cluster: Cluster, language: str, code: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs an example of the manual against `cluster`. Its output goes to the file `example.log`."""
+    programs = {"sh": ["sh", "-ec"], "js": ["node", "--input-type=module", "-e"], "python": [sys.executable, "-uc"]}
+    code = code.replace("http://127.0.0.1:9644", cluster.brokers[-1].url).replace("127.0.0.1:9092", cluster.bootstrap)
+    command = [*programs[language], code.replace("millrace ", f"'{cluster.binary}' ")]
+    environment = clean_environment() | {"MILLRACE_BOOTSTRAP": cluster.bootstrap, "no_proxy": "127.0.0.1"}
+    with (
+        (cluster.folder / "example.log").open("wb") as log,
+        subprocess.Popen(command, env=environment, stdout=log, start_new_session=True) as process,
+    ):
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+def manual(options: argparse.Namespace) -> str:
+    """Each worker of `workers.md` finishes the job that the page's first example sends."""
+    page = (ROOT / "docs/operating/workers.md").read_text()
+    (_, set_up), *examples = re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL)
+    with Cluster(options.binary, settings=["offsets.topic.num.partitions=3", "num.partitions=3"]) as cluster:
+        for language, code in examples:
+            with example(cluster, "sh", set_up) as process:
+                assert process.wait() == 0
+            with example(cluster, language, code):
+                assert not drain(cluster, "emails", 90), code
+            assert (cluster.folder / "example.log").read_text().count("sent welcome alice") == 1, code
+    return f"{len(examples)} examples"
+
+
+PARTS: dict[str, Callable[[argparse.Namespace], str]] = {it.__name__: it for it in (kills, outage, once, manual)}
 
 
 def main() -> None:
@@ -225,7 +287,7 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", default=list(PARTS), help=", ".join(PARTS))
     parser.add_argument("--worker", type=Path, help="the client's example `worker`; by default it is built")
     options = parser.parse_args()
-    if not options.worker:
+    if not options.worker and {"kills", "outage"} & set(options.parts):
         subprocess.run(["cargo", "build", "--quiet", "-p", "millrace-client", "--example", "worker"], check=True)
         options.worker = ROOT / "target/debug/examples/worker"
     results = [run(name, options, PARTS) for name in options.parts]

@@ -27,12 +27,14 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--security", in_gate: 15, help: Some("Add logins, ACLs and quotas") },
     Kind { option: "--share", in_gate: 15, help: Some("Add a share group") },
     Kind { option: "--queue", in_gate: 15, help: Some("Add a job queue") },
+    Kind { option: "--jobs", in_gate: 15, help: Some("Run slow jobs while an operator changes their queue") },
     Kind { option: "--tiered", in_gate: 30, help: Some("Add a store and tiered topics") },
     Kind { option: "--keys", in_gate: 30, help: Some("Use a key-value store and locks") },
     Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },
     Kind { option: "--corruption", in_gate: 30, help: Some("Corrupt the segments and journals of all replicas") },
     Kind { option: "--journals", in_gate: 20, help: Some("Damage write-ahead logs and metadata journals") },
     Kind { option: "--restore", in_gate: 20, help: Some("Lose the whole cluster, and restore it from its store") },
+    Kind { option: "--carry", in_gate: 8, help: Some("Restore or promote a job queue") },
     Kind { option: "--degraded", in_gate: 4, help: Some("Give one broker or one link a lasting fault") },
     Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];
@@ -42,9 +44,9 @@ impl Kind {
         self.option.strip_prefix("--").unwrap_or("single")
     }
 
-    /// Whether the kind has rules of its own. `--everything` only combines the others.
+    /// Whether the kind has rules of its own. `--carry` and `--everything` only combine others.
     pub(crate) fn has_mutations(&self) -> bool {
-        self.option != "--everything"
+        !["--carry", "--everything"].contains(&self.option)
     }
 
     /// Runs `seeds` seeds from `first` on, and stops at a violation.

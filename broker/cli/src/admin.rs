@@ -103,7 +103,6 @@ impl AdminFlags {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, CliError> {
-        let mut failure = CliError::new("--admin names no address");
         let settings = self.security.settings()?;
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
@@ -112,10 +111,32 @@ impl AdminFlags {
                 kafka_route::request(bootstrap, settings, self.timeout(), self.work, self.timeout.is_some(), &command)?;
             return read(bootstrap, status, body);
         }
+        let (address, status, body) = self.over_http(method, &path, body)?;
+        read(&address, status, body)
+    }
+
+    /// Connects to the cluster for many requests, each with this `timeout`. Returns `None` if requests go to an admin
+    /// interface.
+    pub(super) async fn connect(&self, timeout: Duration) -> Result<Option<Admin>, CliError> {
+        let settings = self.security.settings()?;
+        let Some(bootstrap) = self.bootstrap(settings) else { return Ok(None) };
+        let config = settings.security.secure(kafka_route::config(bootstrap, timeout, Duration::ZERO));
+        let is_patient = self.timeout.is_some();
+        Ok(Some(if is_patient { config.connect_within(self.timeout()).await? } else { config.connect().await? }))
+    }
+
+    /// Returns the address of the first admin interface that answers, with the status and the body. This blocks.
+    pub(super) fn over_http(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(String, u16, Value), CliError> {
+        let (mut failure, settings) = (CliError::new("--admin names no address"), self.security.settings()?);
         for url in http::addresses(&self.admin, settings) {
             let interface = HttpClient::new(&url, settings, self.timeout() + self.work)?;
-            match interface.request(method, &path, body) {
-                Ok((status, body)) => return read(interface.address, status, body),
+            match interface.request(method, path, body) {
+                Ok((status, body)) => return Ok((interface.address.to_owned(), status, body)),
                 // All brokers have the same users, so another one would refuse the login too.
                 Err(error) if error.code == EXIT_REFUSED => return Err(error),
                 Err(error) => failure = error,

@@ -173,7 +173,14 @@ fn contents(point: &PointContents) -> Vec<String> {
         format!("{}group {}: {}", if group.share { "share " } else { "" }, group.id, group.topics.join(", "))
     }));
     lines.extend(point.left_out.iter().map(|one| format!("left out: {one}")));
+    lines.extend(without_deliveries(&point.without_deliveries));
     lines
+}
+
+/// The line about the share groups of which a point has only start offsets.
+pub(super) fn without_deliveries(groups: &[String]) -> Option<String> {
+    let text = "only start offsets are saved, so finished jobs of these share groups may run again";
+    (!groups.is_empty()).then(|| format!("{text}: {}", groups.join(", ")))
 }
 
 fn lines(found: &RestorePoints) -> Vec<String> {
@@ -192,6 +199,7 @@ fn lines(found: &RestorePoints) -> Vec<String> {
     lines.extend((!found.untiered.is_empty()).then(|| hint.to_owned()));
     let stopped = (!found.without_uploads.is_empty()).then(|| found.without_uploads.join(", "));
     lines.extend(stopped.map(|names| format!("uploads are disabled, so a restore lacks their newer records: {names}")));
+    lines.extend(without_deliveries(&found.without_deliveries));
     let local = "the store is in the broker's data directory, and is lost with it: set remote.store.url";
     lines.extend(found.is_store_local.then(|| local.to_owned()));
     lines

@@ -65,6 +65,8 @@ impl CliError {
     }
 }
 
+const IS_QUEUE: &str = "The group is a queue with unfinished jobs. `millrace queue delete --force` deletes it.";
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let (code, hint) = advice(&error);
@@ -108,6 +110,7 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             "Start that broker, or let it advertise an address that this machine reaches: `millrace serve --advertise`.",
         ),
         ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
+        ClientError::Broker { api: "DeleteGroups", code: ErrorCode::PolicyViolation, .. } => (EXIT_REFUSED, IS_QUEUE),
         ClientError::Broker { api: "OffsetCommit", code: ErrorCode::PolicyViolation, .. } => {
             (EXIT_REFUSED, "The group's owner has no room. Delete groups, or raise group.state.total.bytes.")
         }
@@ -132,6 +135,11 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             ErrorCode::NonEmptyGroup => {
                 (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
             }
+            ErrorCode::InconsistentGroupProtocol => (
+                EXIT_REFUSED,
+                "If the group is a queue, take its jobs with `millrace queue work GROUP -- COMMAND`, or look at them \
+                 without --group.",
+            ),
             ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
             ErrorCode::CoordinatorNotAvailable => (
                 EXIT_UNREACHABLE,

@@ -50,6 +50,8 @@ impl Row {
     fn take(&mut self, measured: &Value) {
         if let (Some(end), Some(next)) = (measured["high_watermark"].as_i64(), measured["next_offset"].as_i64()) {
             self.committed = measured["offset"].as_i64().filter(|offset| *offset >= 0);
+            // The lag of a queue leaves out finished and delayed jobs.
+            let next = measured["lag"].as_i64().map_or(next, |lag| end - lag);
             (self.end, self.next, self.seconds) = (end, Some(next), measured["lag_seconds"].as_f64());
         }
     }

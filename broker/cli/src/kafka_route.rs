@@ -14,6 +14,14 @@ use super::security::Settings;
 /// The time limit of one attempt. It is longer than most handlers wait, and the next attempt takes another broker.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The settings of a client for commands.
+pub(super) fn config(bootstrap: &str, timeout: Duration, work: Duration) -> ClientConfig {
+    let mut config = ClientConfig::new(bootstrap);
+    config.client_id = "millrace-cli".to_owned();
+    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT_TIMEOUT) + work);
+    config
+}
+
 /// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
 /// `work` extends the time limits for a slow handler.
 /// With `is_patient`, `timeout` also applies to an unreachable cluster.
@@ -30,12 +38,9 @@ pub(super) fn request(
     is_patient: bool,
     command: &Command,
 ) -> Result<(u16, Value), CliError> {
-    let mut config = ClientConfig::new(bootstrap);
-    config.client_id = "millrace-cli".to_owned();
-    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT_TIMEOUT) + work);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async {
-        let config = settings.security.secure(config);
+        let config = settings.security.secure(config(bootstrap, timeout, work));
         let admin = if is_patient { config.connect_within(timeout).await? } else { config.connect().await? };
         exchange(&admin, command).await
     });

@@ -1,5 +1,9 @@
 //! `millrace queue`: sets up job queues, shows their jobs, and sends dead ones again.
 
+mod work;
+
+mod tend;
+
 use clap::{Args, Subcommand};
 use millrace_services::queues::{Jobs, NewQueue, Queue, Redrive, Redriven};
 use serde_json::{Value, json};
@@ -9,6 +13,7 @@ use super::admin::AdminFlags;
 use super::connect::{key_value, print, quietly, table};
 use super::error::CliError;
 use super::http::segment;
+use super::lag::age;
 
 /// Flags of `millrace queue`.
 #[derive(Debug, Args)]
@@ -19,31 +24,41 @@ pub struct QueueArgs {
     command: QueueCommand,
 }
 
+#[derive(Debug, Args)]
+struct SetUp {
+    /// Id of the share group.
+    group: String,
+    /// Topic of the jobs [default: the one that the group reads, or else its id].
+    #[arg(long)]
+    topic: Option<String>,
+    /// Number of partitions of a new topic [default: num.partitions].
+    #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Run the jobs of one key one after the other.
+    #[arg(long)]
+    ordered: bool,
+    /// Deliver no job before the time of its timestamp.
+    #[arg(long)]
+    delayed: bool,
+    /// A setting of the group, or of the topic of the jobs; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    set: Vec<(String, String)>,
+    /// Make the change although it drops jobs or breaks their order.
+    #[arg(long)]
+    force: bool,
+}
+
 #[derive(Debug, Subcommand)]
 enum QueueCommand {
     /// Set up a share group with back-off and dead letters, and create its topics. Run it again to change settings.
     #[command(after_help = "Examples:\n  millrace queue create emails --delayed\n  \
                             millrace queue create billing --topic orders --ordered --set share.retry.backoff.ms=5s")]
-    #[command(alias = "alter")]
-    Create {
-        /// Id of the share group.
-        group: String,
-        /// Topic of the jobs [default: the one that the group reads, or else its id].
-        #[arg(long)]
-        topic: Option<String>,
-        /// Number of partitions of a new topic [default: num.partitions].
-        #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
-        partitions: Option<i32>,
-        /// Run the jobs of one key one after the other.
-        #[arg(long)]
-        ordered: bool,
-        /// Deliver no job before the time of its timestamp.
-        #[arg(long)]
-        delayed: bool,
-        /// A setting of the group; may be repeated.
-        #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
-        set: Vec<(String, String)>,
-    },
+    Create(SetUp),
+    /// Change the settings of a queue that exists.
+    #[command(after_help = "Example:\n  millrace queue alter emails --set queue.max.bytes=10GiB")]
+    Alter(SetUp),
+    /// Run a command for each job.
+    Work(work::WorkArgs),
     /// List the queues with the numbers of their jobs.
     #[command(after_help = "Example:\n  millrace queue list --json")]
     List,
@@ -58,6 +73,24 @@ enum QueueCommand {
     Delete {
         /// Id of the share group.
         group: String,
+        /// Delete it although it has unfinished jobs.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Remove all unfinished jobs. Their records and the dead letters stay.
+    #[command(after_help = "Example:\n  millrace queue purge emails --yes")]
+    Purge {
+        /// Id of the share group.
+        group: String,
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Retry the failed jobs now, without the rest of their back-off.
+    #[command(after_help = "Example:\n  millrace queue retry emails")]
+    Retry {
+        /// Id of the share group.
+        group: String,
     },
     /// Append the dead jobs to their topics again.
     #[command(after_help = "Example:\n  millrace queue redrive emails")]
@@ -67,7 +100,24 @@ enum QueueCommand {
         /// Send nothing, and no longer count the present dead letters as dead jobs.
         #[arg(long)]
         discard: bool,
+        /// Send jobs to a compacted or conditional topic too, where they replace newer values of their keys.
+        #[arg(long, conflicts_with = "discard")]
+        force: bool,
     },
+}
+
+fn set_up(flags: &AdminFlags, path: &str, args: &SetUp) -> Result<Queue, CliError> {
+    let SetUp { partitions, ordered, delayed, force, .. } = *args;
+    let configs = args.set.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+    let wanted = NewQueue { topic: args.topic.clone(), partitions, ordered, delayed, force, configs };
+    flags.ask("PUT", path, Some(&json!(wanted)))
+}
+
+fn delete(flags: &AdminFlags, path: &str, group: &str, force: bool) -> Result<(), CliError> {
+    flags.ask::<Value>("DELETE", &format!("{path}{}", if force { "?force=true" } else { "" }), None)?;
+    print(flags.json, &json!({"deleted": group}), || {
+        format!("deleted queue {group}; its topics stay, and a new queue on them runs the finished jobs again")
+    })
 }
 
 /// Runs the command.
@@ -78,23 +128,18 @@ pub(super) fn run(QueueArgs { flags, command }: &QueueArgs) -> CliResult {
     let path = |group: &str| format!("queues/{}", segment(group));
     let show = |queue: Queue| print(flags.json, &json!(queue), || describe(&queue));
     quietly(match command {
-        QueueCommand::Create { group, topic, partitions, ordered, delayed, set } => {
-            let configs = set.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-            let wanted = NewQueue {
-                topic: topic.clone(),
-                partitions: *partitions,
-                ordered: *ordered,
-                delayed: *delayed,
-                configs,
-            };
-            flags.ask("PUT", &path(group), Some(&json!(wanted))).and_then(show)
+        QueueCommand::Create(args) => set_up(flags, &path(&args.group), args).and_then(show),
+        QueueCommand::Alter(args) => {
+            let path = path(&args.group);
+            flags.ask("GET", &path, None).and_then(|_: Value| set_up(flags, &path, args)).and_then(show)
         }
+        QueueCommand::Work(args) => return work::work(flags, args),
         QueueCommand::List => flags.ask("GET", "queues", None).and_then(|queues: Vec<Queue>| list(flags, &queues)),
         QueueCommand::Describe { group } => flags.ask("GET", &path(group), None).and_then(show),
-        QueueCommand::Delete { group } => flags.ask("DELETE", &path(group), None).and_then(|_: Value| {
-            print(flags.json, &json!({"deleted": group}), || format!("deleted queue {group}; its topics stay"))
-        }),
-        QueueCommand::Redrive { group, discard } => redrive(flags, &path(group), *discard),
+        QueueCommand::Purge { group, yes } => return tend::purge(flags, &path(group), *yes),
+        QueueCommand::Retry { group } => tend::retry(flags, &path(group)),
+        QueueCommand::Delete { group, force } => delete(flags, &path(group), group, *force),
+        QueueCommand::Redrive { group, discard, force } => redrive(flags, &path(group), *discard, *force),
     })
 }
 
@@ -103,12 +148,14 @@ fn known(number: Option<i64>) -> String {
 }
 
 fn row(name: &str, jobs: &Jobs, last: String) -> Vec<String> {
-    let counts = [jobs.delayed, jobs.running, jobs.retrying].map(|count| count.to_string());
-    [name.to_owned(), known(jobs.waiting)].into_iter().chain(counts).chain([last]).collect()
+    let delayed = (jobs.delayed > 0 || jobs.waiting.is_some()).then_some(jobs.delayed);
+    let counts = [delayed, Some(jobs.running), Some(jobs.retrying)].map(known);
+    let oldest = if jobs.oldest_due_seconds.is_some() { age(jobs.oldest_due_seconds) } else { known(None) };
+    [name.to_owned(), known(jobs.waiting)].into_iter().chain(counts).chain([last, oldest]).collect()
 }
 
 fn head(first: &str, last: &str) -> Vec<String> {
-    [first, "WAITING", "DELAYED", "RUNNING", "RETRYING", last].map(str::to_owned).to_vec()
+    [first, "WAITING", "DELAYED", "RUNNING", "RETRYING", last, "OLDEST DUE"].map(str::to_owned).to_vec()
 }
 
 /// The dead letters, and the jobs that await theirs.
@@ -136,16 +183,18 @@ fn describe(queue: &Queue) -> Vec<String> {
     });
     let mut lines = table(&[head("PARTITION", "WITHOUT LETTER")].into_iter().chain(rows).collect::<Vec<_>>());
     lines.push(String::new());
+    lines.push(format!("Workers: {}", known(queue.workers)));
     lines.push(format!("Dead jobs: {}", dead(queue)));
     lines.extend(queue.configs.iter().map(|(key, value)| format!("{key}={value}")));
     lines.extend(queue.problems.iter().map(|problem| format!("> {problem}")));
     lines
 }
 
-fn redrive(flags: &AdminFlags, path: &str, discard: bool) -> Result<(), CliError> {
+fn redrive(flags: &AdminFlags, path: &str, discard: bool, force: bool) -> Result<(), CliError> {
     let (mut all, mut ends) = (Redriven::default(), None);
     loop {
-        let step = flags.ask::<Redriven>("POST", &format!("{path}/redrive"), Some(&json!(Redrive { ends, discard })));
+        let step =
+            flags.ask::<Redriven>("POST", &format!("{path}/redrive"), Some(&json!(Redrive { ends, discard, force })));
         let Redriven { sent, lost, .. } = all;
         if step.is_err() && sent + lost > 0 {
             crate::complain(&format!(
@@ -157,6 +206,8 @@ fn redrive(flags: &AdminFlags, path: &str, discard: bool) -> Result<(), CliError
             sent: all.sent + step.sent,
             discarded: all.discarded + step.discarded,
             lost: all.lost + step.lost,
+            refused: all.refused + step.refused,
+            refusal: all.refusal.or(step.refusal),
             ..step
         };
         ends = Some(all.ends.clone());
@@ -170,11 +221,10 @@ fn redrive(flags: &AdminFlags, path: &str, discard: bool) -> Result<(), CliError
         format!("sent {} dead job(s) again", all.sent)
     };
     print(flags.json, &json!(all), || text)?;
-    if all.lost > 0 {
-        return Err(CliError::new(format!(
-            "{} job(s) could not be sent: their records or their topics are gone",
-            all.lost
-        )));
-    }
-    Ok(())
+    let lost = all.lost;
+    let lost = (lost > 0).then(|| format!("{lost} job(s) could not be sent: their records or their topics are gone"));
+    let Some(why) = all.refusal else { return lost.map_or(Ok(()), |text| Err(CliError::new(text))) };
+    lost.iter().for_each(|text| crate::complain(text));
+    let text = format!("{} job(s) were refused, and stay dead until the next redrive: {why}", all.refused);
+    Err(CliError::with_code(crate::exit_code::EXIT_REFUSED, text))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use millrace_schemas::format::{Format, MAX_SCHEMA_BYTES};
-use millrace_schemas::registry::{Draft, Reference};
+use millrace_schemas::registry::{Draft, Reference, topic_of};
 use millrace_server::terminal::table;
 use serde_json::{Value, json};
 
@@ -203,12 +203,22 @@ fn delete(flags: &AdminFlags, subject: &str, version: Option<u32>, is_permanent:
     } else {
         soft?
     };
+    if let Some(finding) = validation_finding(flags, subject) {
+        super::complain(&finding);
+    }
     let numbers = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted.clone()]);
     let list = numbers.iter().map(Value::to_string).collect::<Vec<_>>().join(", ");
     let (how, noun) =
         (if is_permanent { " permanently" } else { "" }, if numbers.len() == 1 { "version" } else { "versions" });
     let document = json!({"subject": subject, "versions": numbers, "permanent": is_permanent});
     print(flags.json, &document, || format!("Deleted {noun} {list} of {subject}{how}."))
+}
+
+/// Returns the brokers' finding if the subject's topic has no schema left that passes its validation.
+fn validation_finding(flags: &AdminFlags, subject: &str) -> Option<String> {
+    let found: Value = flags.ask("GET", &format!("topics/{}/explain", segment(topic_of(subject)?)), None).ok()?;
+    let mut findings = found["partitions"][0]["findings"].as_array()?.iter().filter_map(Value::as_str);
+    findings.find(|finding| finding.contains(".schema.validation")).map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub(super) struct TopicRestoreArgs {
     /// Delete the topic that has the name now, once the copy is complete.
     #[arg(long)]
     replace: bool,
-    /// Accept a point that lacks the newest records of some partitions.
+    /// Accept a point that lacks the newest records of some partitions, or jobs of the replaced topic.
     #[arg(long)]
     accept_loss: bool,
     /// Set a configuration key of the topic.

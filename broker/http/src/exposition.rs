@@ -7,6 +7,7 @@ use millrace_server::metrics::{self as names, Kind, Metric, process, quotas, tra
 use millrace_server::pool_watch::PoolState;
 use millrace_server::state::ServerState;
 use millrace_services::history::{Scrape, write_series};
+use millrace_services::queues::QueueSample;
 
 /// The unit of the processor times in `/proc`, which is the same on every Linux of today.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -50,10 +51,13 @@ impl Text<'_> {
 pub(crate) fn write(shared: &ServerState, scrape: &Scrape, out: &mut String) {
     let text = &mut Text { out, metrics: names::all() };
     topics(scrape, text);
+    queues(&scrape.queues, text);
     pools(&shared.read_pools(), text);
     text.write(traffic::GROUP_LAG_RECORDS, scrape.lags.iter().filter_map(|(id, lag, _)| Some((&**id, (*lag)?))));
     text.write(traffic::GROUP_LAG_SECONDS, scrape.lags.iter().filter_map(|(id, _, lag)| Some((&**id, (*lag)?))));
     text.write_one(traffic::TRANSACTION_OLDEST_AGE, scrape.oldest_transaction_seconds);
+    let refusals = shared.node.registered.refusals(&shared.node.directory.image());
+    text.write(names::registry::SCHEMA_REFUSALS, refusals.iter().map(|(topic, count)| (&**topic, count)));
     process(shared, text);
     text.write_one(
         process::STORAGE_FLUSH_SECONDS,
@@ -77,6 +81,20 @@ fn pools(pools: &[PoolState], text: &mut Text<'_>) {
         Some((Some(format!("pool=\"{}\",owner", pool.kind.name())), owner.to_string(), held))
     });
     text.write_keyed(names::memory::POOL_LARGEST_OWNER, largest);
+}
+
+fn queues(all: &[QueueSample], text: &mut Text<'_>) {
+    text.write(names::queues::QUEUE_OLDEST_DUE, all.iter().filter_map(|it| Some((&*it.id, it.oldest_due_seconds?))));
+    let mut each = |name: &str, value: fn(&QueueSample) -> Option<i64>| {
+        text.write(name, all.iter().filter_map(|it| Some((&*it.id, value(it)?))));
+    };
+    each(names::queues::QUEUE_WAITING, |it| it.waiting);
+    each(names::queues::QUEUE_DELAYED, |it| it.delayed);
+    each(names::queues::QUEUE_RUNNING, |it| Some(it.running));
+    each(names::queues::QUEUE_RETRYING, |it| Some(it.retrying));
+    each(names::queues::QUEUE_DEAD, |it| it.dead);
+    each(names::queues::QUEUE_LOST, |it| Some(it.lost));
+    each(names::queues::QUEUE_WORKERS, |it| it.workers);
 }
 
 fn topics(scrape: &Scrape, text: &mut Text<'_>) {
@@ -128,6 +146,15 @@ mod tests {
         let mut out = String::new();
         Text { out: &mut out, metrics: names::all() }.write(traffic::GROUP_LAG_RECORDS, [("a\"} 1\nb\\", 2)]);
         assert!(out.ends_with(" gauge\nmillrace_group_lag_records{group=\"a\\\"} 1\\nb\\\\\"} 2\n"), "{out}");
+    }
+
+    #[test]
+    fn an_unknown_figure_of_a_queue_has_no_series() {
+        let (queue, mut out) = ("jobs".to_owned(), String::new());
+        let sample = QueueSample { id: queue, oldest_due_seconds: Some(3_600.5), ..QueueSample::default() };
+        queues(&[sample], &mut Text { out: &mut out, metrics: names::all() });
+        assert!(out.contains(r#"millrace_queue_oldest_due_seconds{queue="jobs"} 3600.5"#), "{out}");
+        assert!(!out.contains("millrace_queue_waiting_jobs"), "{out}");
     }
 
     #[test]

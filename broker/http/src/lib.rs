@@ -26,6 +26,7 @@ mod head;
 mod health;
 mod history;
 mod host;
+mod jobs;
 mod log_dirs;
 mod login;
 mod membership;

@@ -1,9 +1,9 @@
 //! The routes of job queues.
 
-use actix_web::web::{Json, Path};
+use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, post, put};
 use millrace_services::error::ErrorBody;
-use millrace_services::queues::{self, NewQueue, Queue, Redrive, Redriven};
+use millrace_services::queues::{self, NewQueue, Purged, Queue, QueueDeletion, Redrive, Redriven, Retried};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -18,6 +18,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(set_up_queue, RouteAccess::Login).for_commands(),
         Route::new(delete_queue, RouteAccess::Login).for_commands(),
         Route::new(redrive_queue, RouteAccess::Login).for_commands(),
+        Route::new(purge_queue, RouteAccess::Login).for_commands(),
+        Route::new(retry_queue, RouteAccess::Login).for_commands(),
     ]
 }
 
@@ -45,11 +47,15 @@ async fn set_up_queue(caller: Caller, id: Path<String>, body: Body<NewQueue>) ->
 }
 
 /// Deletes the group of a queue without workers, and its settings. The topics stay.
-#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id"), QueueDeletion),
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/queues/{id}")]
-async fn delete_queue(caller: Caller, id: Path<String>) -> Result<HttpResponse, ApiError> {
-    queues::delete_queue(caller.user, id.into_inner()).await?;
+async fn delete_queue(
+    caller: Caller,
+    id: Path<String>,
+    options: Query<QueueDeletion>,
+) -> Result<HttpResponse, ApiError> {
+    queues::delete_queue(caller.user, id.into_inner(), options.into_inner()).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
@@ -59,4 +65,20 @@ async fn delete_queue(caller: Caller, id: Path<String>) -> Result<HttpResponse, 
 #[post("/api/v1/queues/{id}/redrive")]
 async fn redrive_queue(caller: Caller, id: Path<String>, body: Body<Redrive>) -> Result<Json<Redriven>, ApiError> {
     Ok(Json(queues::redrive(caller.user, id.into_inner(), body.into_inner()).await?))
+}
+
+/// Removes all unfinished jobs. Their records and the dead letters stay.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 200, body = Purged), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/queues/{id}/purge")]
+async fn purge_queue(caller: Caller, id: Path<String>) -> Result<Json<Purged>, ApiError> {
+    Ok(Json(queues::purge(caller.user, id.into_inner()).await?))
+}
+
+/// Ends the back-off of all failed jobs. Delayed jobs keep their times.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 200, body = Retried), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/queues/{id}/retry")]
+async fn retry_queue(caller: Caller, id: Path<String>) -> Result<Json<Retried>, ApiError> {
+    Ok(Json(queues::retry(caller.user, id.into_inner()).await?))
 }

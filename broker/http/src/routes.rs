@@ -33,6 +33,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::force_metadata::routes(),
         crate::groups::routes(),
         crate::queues::routes(),
+        crate::jobs::routes(),
         crate::health::routes(),
         crate::history::routes(),
         crate::log_dirs::routes(),

@@ -48,9 +48,10 @@ pub fn run(broker: Caller, stopped: LocalBoxFuture<'static, ()>) -> LocalBoxFutu
     })
 }
 
-/// The same for the history and the executor of adoption. A round over thousands of topics takes long, so the calling
-/// thread must not answer other brokers.
+/// The same for the history, the topics of queues and the executor of adoption. A round over thousands of topics takes
+/// long, so the calling thread must not answer other brokers.
 pub fn run_slow(broker: Caller, stopped: LocalBoxFuture<'static, ()>) -> LocalBoxFuture<'static, ()> {
+    broker.host.spawn(Box::pin(crate::queues::bind::run(broker.clone())));
     broker.host.spawn(Box::pin(crate::adoption::run(broker.clone())));
     Box::pin(crate::history::run(broker, stopped))
 }

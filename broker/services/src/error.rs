@@ -48,7 +48,7 @@ pub struct ServiceError {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ErrorBody {
     /// Name of the error, such as `UNKNOWN_TOPIC_OR_PARTITION`; Kafka's name where there is one.
-    error: String,
+    pub(crate) error: String,
     /// A description for people.
     message: String,
     /// With status 412, the first condition that does not hold.

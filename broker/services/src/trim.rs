@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use millrace_ask::LATEST;
+use millrace_metadata::stakes::{self, Place};
 use millrace_types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -43,7 +44,11 @@ pub struct Trimmed {
 pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static, Vec<Trimmed>> {
     Box::pin(async move {
         // The response of DeleteRecords has no message that could name the rule.
-        let rule = caller.node.directory.image().defaults().rules.check_deletion(&name).err();
+        let image = caller.node.directory.image();
+        let rule = image.defaults().rules.check_deletion(&name).err();
+        let topic = image.topic(&name).filter(|topic| topic.settings.delete);
+        let has_jobs =
+            topic.is_some_and(|topic| !stakes::of_deletion(&image, topic, Place::Topic(topic.id)).is_empty());
         let mut done = Vec::new();
         for (leader, partitions) in plan(&caller, &name, &trim).await? {
             let topic = DeleteRecordsTopic::default().with_name(topic_name(&name)).with_partitions(partitions);
@@ -53,6 +58,10 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
                 let (partition, code) = (one.partition_index, ErrorCode::from_code(one.error_code));
                 let why = match (code, &rule) {
                     (ErrorCode::PolicyViolation, Some(rule)) => rule.message.trim_end_matches('.'),
+                    (ErrorCode::PolicyViolation, None) if has_jobs => {
+                        "the records include unfinished or dead jobs of a queue; to force their deletion, first set \
+                         queue.guard.enable=false for the topic"
+                    }
                     (ErrorCode::PolicyViolation, None) => {
                         "its cleanup.policy lacks `delete`, or it is a mirror or an internal topic"
                     }

@@ -37,6 +37,7 @@ mod garbage_requests;
 mod http_keys;
 mod http_parameters;
 mod initial_topics;
+mod jobs;
 mod join;
 mod kill_while_producing;
 mod kinds;

@@ -25,7 +25,8 @@ fn work(address: &str, expected: &[(&str, i16, Acknowledgement)]) {
                 Vec::from_iter(jobs.iter().map(|job| (job.value_text(), job.delivery_count))),
                 [((*value).into(), *count)]
             );
-            assert_eq!((jobs[0].key.as_deref(), jobs[0].headers.len()), (Some(&b"k"[..]), 1));
+            let own = jobs[0].headers.iter().filter(|header| !header.key.starts_with("__redrive."));
+            assert_eq!((jobs[0].key.as_deref(), own.count()), (Some(&b"k"[..]), 1));
             consumer.acknowledge(&jobs[0], *decision).expect("in hand");
             assert!(consumer.commit().await.expect("open").into_values().all(|result| result.is_ok()));
         }
@@ -75,7 +76,7 @@ fn dead_jobs_wait_for_their_dead_letters_and_are_sent_again() {
 }
 
 #[test]
-fn a_redrive_stops_at_a_refused_job_and_takes_no_record_of_a_new_topic() {
+fn a_redrive_passes_a_refused_job_and_takes_no_record_of_a_new_topic() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &["offsets.topic.num.partitions=1"]);
     let shell = Shell(broker.address.to_string());
@@ -96,16 +97,13 @@ fn a_redrive_stops_at_a_refused_job_and_takes_no_record_of_a_new_topic() {
             producer.send(dead_letter).await.expect("accepted").await.expect("written");
         }
     });
-    for _ in 0..2 {
-        shell.run("queue redrive jobs", 5);
-    }
-    shell.run("group reset-offsets jobs.redrive --topic dlq.jobs --partition 0 --shift-by 1", 0);
-    assert!(shell.run("queue redrive jobs", 1).starts_with("sent 1 dead job(s) again\nmillrace: 1 job(s) could not"));
+    assert!(shell.run("queue redrive jobs", 5).starts_with("sent 2 dead job(s) again\nmillrace: 1 job(s) could not"));
+    assert!(shell.run("queue redrive jobs", 5).starts_with("sent 0 dead job(s) again\nmillrace: 1 job(s) were ref"));
     assert_eq!(shell.run("consume jobs --exit-at-end", 0), "a\nc\n");
 }
 
 #[test]
-fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_before_a_stop() {
+fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &["offsets.topic.num.partitions=1"]);
     let shell = Shell(broker.address.to_string());
@@ -123,7 +121,7 @@ fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_befor
     until("both letters", || shell.run("queue describe jobs", 0).contains("Dead jobs: 2").then_some(()));
     shell.run("topic delete-records jobs --before 1", 0);
     shell.run("topic alter jobs --config max.message.bytes=200", 0);
-    assert!(shell.run("queue redrive jobs", 5).contains("sent 0 job(s), and skipped 1"));
+    assert!(shell.run("queue redrive jobs", 5).contains("1 job(s) could not be sent"));
     shell.run("topic alter jobs --config max.message.bytes=100000", 0);
     assert_eq!(shell.run("queue redrive jobs", 0), "sent 1 dead job(s) again\n");
 }

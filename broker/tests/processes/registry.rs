@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::{Broker, program, until};
 
-fn register(cluster: &Cluster, id: usize, subject: &str, schema: &str) -> (u16, Value) {
+pub(crate) fn register(cluster: &Cluster, id: usize, subject: &str, schema: &str) -> (u16, Value) {
     let path = format!("/registry/subjects/{subject}/versions");
     cluster.broker(id).json("POST", &path, &json!({"schema": schema}).to_string())
 }
 
 /// Runs a command with `input`, and returns its exit code and its output.
-fn run(cluster: &Cluster, line: &str, input: &str) -> (i32, String) {
+pub(crate) fn run(cluster: &Cluster, line: &str, input: &str) -> (i32, String) {
     let mut command = program();
     command.args(line.split(' ')).args(["--bootstrap", &cluster.bootstrap()]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program starts");

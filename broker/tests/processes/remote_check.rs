@@ -34,6 +34,7 @@ fn the_dead_letters_of_tiered_jobs_are_tiered_and_a_deleted_topic_is_not_unknown
 
     assert_eq!(broker.connect().produce("jobs", 0, &["x"]), Ok(0));
     site.ok(&broker, "backup create");
+    site.ok(&broker, "topic alter jobs --config queue.guard.enable=false");
     site.ok(&broker, "topic delete jobs");
     site.ok(&broker, "backup create");
     let found = site.ends(&broker, "remote check ./store --no-probes", 0, "objects: 1 ");

@@ -30,7 +30,8 @@ pub struct ShareConfig {
     /// `share.acknowledgement.mode`.
     pub acknowledgement_mode: AcknowledgementMode,
     /// `max.poll.interval.ms`: maximum time between two polls. After that, the consumer leaves its group until it polls
-    /// again, so that other members get its partitions.
+    /// again, so that other members get its partitions. In a queue of Millrace, the queue's `share.worker.max.lock.ms`
+    /// replaces the default of 5 minutes.
     pub max_poll_interval: Duration,
     /// `max.poll.records`: maximum number of records that one poll returns, and of jobs without a decision. The
     /// consumer asks each broker for as many.
@@ -49,6 +50,8 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
+    pub(crate) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
+
     /// The default settings for a member of `group_id`. `bootstrap` is a comma-separated list of addresses.
     #[must_use]
     pub fn new(bootstrap: &str, group_id: impl Into<String>) -> Self {
@@ -57,7 +60,7 @@ impl ShareConfig {
             group_id: group_id.into(),
             client_rack: None,
             acknowledgement_mode: AcknowledgementMode::Implicit,
-            max_poll_interval: Duration::from_secs(300),
+            max_poll_interval: Self::MAX_POLL_INTERVAL,
             max_poll_records: 500,
             strict_limit: true,
             fetch_min_bytes: 1,

@@ -10,7 +10,8 @@ use crate::error::{ClientError, Result};
 use crate::model::share::{Acknowledgement, ShareRecord};
 use crate::run::{Failure, Runner, Source};
 
-struct Lender(Arc<Shared>);
+/// The second field is the handlers' timeout, unless the run has its own.
+struct Lender(Arc<Shared>, Option<Duration>);
 
 impl ShareConsumer {
     /// Calls `handler` for each job, up to 16 at a time, and renews the job's lock meanwhile.
@@ -54,7 +55,8 @@ impl ShareConsumer {
         }
         let config = config.attempts(config.attempts.unwrap_or(1));
         let interval = self.0.host.peek(|front, _| front.core.begin_lending(&config));
-        let runner = Runner::new(Lender(Arc::clone(&self.0)), config, interval);
+        let runner =
+            Runner::new(Lender(Arc::clone(&self.0), config.timeout.is_none().then_some(interval)), config, interval);
         let outcome = runner.run(&self.0.changed, stop, handler).await;
         let closed = self.close().await;
         outcome.and(closed)
@@ -65,8 +67,13 @@ impl Source<ShareRecord> for Lender {
     fn exchange(&mut self, scheduler: &mut Scheduler<ShareRecord>) -> Result<Duration> {
         self.0.host.with(|front, now| {
             front.core.review_loans(now, scheduler, false);
+            self.1 = self.1.map(|_| front.core.longest_job());
             Ok(front.core.lend(now, scheduler)?.since(now.instant).min(self.0.wake_interval))
         })
+    }
+
+    fn timeout(&self) -> Option<Duration> {
+        self.1
     }
 
     fn give_up(&mut self, scheduler: &mut Scheduler<ShareRecord>, window: u64, is_permanent: bool) -> bool {

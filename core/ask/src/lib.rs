@@ -6,6 +6,7 @@
 
 mod answer;
 mod calls;
+pub mod deliveries;
 mod host;
 mod leaders;
 mod requests;

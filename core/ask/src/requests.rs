@@ -146,7 +146,8 @@ impl<'a> LeaderClient<'a> {
         })
     }
 
-    /// Fetches from partitions of `topic`. A leader fills its response in the order of `reads`.
+    /// Fetches from partitions of `topic`, also records that are not due.
+    /// A leader fills its response in the order of `reads`.
     pub fn fetch(self, topic: &'a str, reads: &'a [Read], limits: FetchLimits) -> LocalBoxFuture<'a, Fetched> {
         Box::pin(async move {
             let (api, mut found, mut throttle_time_ms) = ("Fetch", vec![PartitionData::default(); reads.len()], 0);
@@ -162,6 +163,7 @@ impl<'a> LeaderClient<'a> {
             let build = &|led: &LeaderPartitions| {
                 let topic = FetchTopic::default().with_topic(text(topic).into()).with_topic_id(led[0].1.topic_id);
                 let request = FetchRequest::default()
+                    .with_unknown_tagged_field(millrace_protocol::CARRY_TAG, Bytes::new())
                     .with_max_wait_ms(limits.wait.as_millis() as i32)
                     .with_min_bytes((!limits.wait.is_zero()).into())
                     .with_max_bytes(limits.max_bytes)

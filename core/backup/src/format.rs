@@ -1,13 +1,15 @@
 //! The content of a backup or a restore point. The object is JSON:
 //! `{"version": 1, "checksum": CRC-32C of the next value, "backup": ..}`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_cluster::keys::KeyRing;
+use millrace_coordinator::Deliveries;
 use millrace_metadata::config::{
-    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS, TopicSettings,
+    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, QUEUE_NAMES, RETENTION_BYTES, RETENTION_MS,
+    TopicSettings, escape_queue_name,
 };
 use millrace_metadata::security::{Quota, UserCredential};
 use millrace_metadata::tiering::CopySource;
@@ -154,8 +156,19 @@ impl SavedTopic {
 pub struct SavedGroup {
     /// Whether it is a share group.
     pub is_share: bool,
-    /// The topic, the partition, the offset and the text of each commit.
+    /// The topic, the partition, the offset and the text of each commit. A share group's text is its [`Deliveries`].
     pub offsets: Vec<(String, i32, Offset, String)>,
+    /// Only during a restore: the settings of a share group, without which a queue would drop jobs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+}
+
+impl SavedGroup {
+    /// Whether it is a share group with only a start offset in some partition, so that finished jobs may run again.
+    #[must_use]
+    pub fn lacks_deliveries(&self) -> bool {
+        self.is_share && self.offsets.iter().any(|(.., state)| state.is_empty())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -224,6 +237,37 @@ impl Backup {
             generation: restored.map(|topic| topic.first_generation).fold(image.tiering().generation, u32::max),
             ..Self::default()
         }
+    }
+
+    /// Returns what `groups` have in the restored partitions, none of it beyond their `end`. Share groups get their
+    /// settings from this backup, and so does a queue of these topics that has no offsets yet.
+    pub(crate) fn restored_groups(
+        &self,
+        groups: &BTreeMap<String, SavedGroup>,
+        end: impl Fn(&str, i32) -> Option<Offset>,
+    ) -> BTreeMap<String, SavedGroup> {
+        let mut restored = BTreeMap::new();
+        for (id, group) in groups {
+            let fit = |(topic, number, offset, text): &(String, i32, Offset, String)| {
+                let end = end(topic, *number)?;
+                let text = if group.is_share { Deliveries::cut(text, end) } else { text.clone() };
+                Some((topic.clone(), *number, end.min(*offset), text))
+            };
+            let offsets = group.offsets.iter().filter_map(fit).collect();
+            restored.insert(id.clone(), SavedGroup { is_share: group.is_share, offsets, settings: BTreeMap::new() });
+        }
+        restored.retain(|_, group| !group.offsets.is_empty());
+        let topics = self.topics.iter().filter(|topic| end(&topic.name, 0).is_some());
+        let queues: BTreeSet<String> =
+            topics.filter_map(|topic| QUEUE_NAMES.set_in(&topic.overrides)).flatten().collect();
+        for (resource, settings) in &self.settings {
+            let ConfigResource::Group(id) = resource else { continue };
+            if restored.get(id).map_or_else(|| queues.contains(&escape_queue_name(id)), |group| group.is_share) {
+                let group = restored.entry(id.clone()).or_default();
+                (group.is_share, group.settings) = (true, settings.clone());
+            }
+        }
+        restored
     }
 
     /// The topic `name`, if it has a folder, and that folder.
@@ -304,6 +348,20 @@ impl Backup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_queue_returns_with_its_settings_and_only_with_its_topic() {
+        let settings = BTreeMap::from([("share.ordering".to_owned(), "key".to_owned())]);
+        let saved = vec![(ConfigResource::Group("g".to_owned()), settings.clone())];
+        let backup = Backup { settings: saved, ..Backup::default() };
+        let groups = |offset, settings| {
+            let offsets = vec![("t".to_owned(), 0, offset, String::new())];
+            BTreeMap::from([("g".to_owned(), SavedGroup { is_share: true, offsets, settings })])
+        };
+        assert_eq!(backup.restored_groups(&groups(9, BTreeMap::new()), |_, _| Some(5)), groups(5, settings));
+        assert!(groups(9, BTreeMap::new())["g"].lacks_deliveries());
+        assert!(backup.restored_groups(&groups(9, BTreeMap::new()), |_, _| None).is_empty());
+    }
 
     #[test]
     fn a_backup_with_any_flipped_bit_is_refused() {

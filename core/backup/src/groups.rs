@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest, RequestKind, ResponseKind};
-use millrace_ask::{Failure, RetryBudget, routed};
+use millrace_ask::{Failure, RetryBudget, deliveries, routed};
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::Import;
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{CONSUMER_OFFSETS, Command};
+use millrace_metadata::{CONSUMER_OFFSETS, Command, ConfigOperation, ConfigResource, ResourceChange, SetConfigs};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::error::{Error, Result};
@@ -63,7 +63,25 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
     let other = || "it has sent another response".to_owned();
     let ResponseKind::ListGroups(listed) = ask(ListGroupsRequest::default().into()).await? else { return Err(other()) };
     let mut result = check(listed.error_code);
-    for listed in listed.groups.chunks(GROUPS_PER_REQUEST) {
+    let has_states = host.directory().image().membership().supports(Feature::SlowJobs);
+    let (shares, others): (Vec<_>, Vec<_>) =
+        listed.groups.iter().partition(|group| has_states && group.protocol_type.as_str() == "share");
+    for listed in shares.chunks(GROUPS_PER_REQUEST) {
+        let request = deliveries::describe(listed.iter().map(|group| group.group_id.as_str()));
+        let ResponseKind::DescribeShareGroupOffsets(all) = ask(request.into()).await? else { return Err(other()) };
+        for group in all.groups {
+            result = check(group.error_code).and(result);
+            let mut saved = SavedGroup { is_share: true, ..SavedGroup::default() };
+            for topic in &group.topics {
+                saved.offsets.extend(topic.partitions.iter().map(|one| {
+                    let state = deliveries::state(one).unwrap_or_default().to_owned();
+                    (topic.topic_name.to_string(), one.partition_index, one.start_offset, state)
+                }));
+            }
+            groups.extend((!saved.offsets.is_empty()).then(|| (group.group_id.to_string(), saved)));
+        }
+    }
+    for listed in others.chunks(GROUPS_PER_REQUEST) {
         let all_topics = OffsetFetchRequestGroup::default().with_topics(None);
         let wanted = listed.iter().map(|group| all_topics.clone().with_group_id(group.group_id.clone())).collect();
         let ResponseKind::OffsetFetch(fetched) = ask(OffsetFetchRequest::default().with_groups(wanted).into()).await?
@@ -72,7 +90,7 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
         };
         for (group, fetched) in listed.iter().zip(fetched.groups) {
             result = check(fetched.error_code).and(result);
-            let mut saved = SavedGroup { is_share: group.protocol_type.as_str() == "share", offsets: Vec::new() };
+            let mut saved = SavedGroup { is_share: group.protocol_type.as_str() == "share", ..SavedGroup::default() };
             for topic in &fetched.topics {
                 saved.offsets.extend(topic.partitions.iter().filter(|one| one.committed_offset >= 0).map(|one| {
                     let text = one.metadata.as_deref().unwrap_or_default().to_owned();
@@ -89,6 +107,7 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
 ///
 /// The group may have members. It keeps each offset that it already has in those topics, so the call can be repeated.
 pub(crate) async fn put_back(host: &dyn Host, id: &str, group: &SavedGroup) -> Result<()> {
+    put_back_settings(host, id, group).await?;
     if group.offsets.is_empty() {
         return Ok(());
     }
@@ -118,6 +137,17 @@ pub(crate) async fn put_back(host: &dyn Host, id: &str, group: &SavedGroup) -> R
         let refusal = REFUSALS.iter().find(|(known, _)| *known == code);
         refusal.map_or_else(|| interrupted(code.to_string()), |(_, cause)| refused(cause))
     })
+}
+
+/// Gives a share group its saved settings, unless it has some.
+async fn put_back_settings(host: &dyn Host, id: &str, group: &SavedGroup) -> Result<()> {
+    if group.settings.is_empty() || host.latest_image().await?.group_configs().contains_key(id) {
+        return Ok(());
+    }
+    let values = group.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+    let (resource, operation) = (ConfigResource::Group(id.to_owned()), ConfigOperation::Replace(values));
+    let resources = vec![ResourceChange { resource, operation }];
+    host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
 }
 
 /// Waits until the members of all groups have lost their positions in a replaced topic. This broker's metadata must

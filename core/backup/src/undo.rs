@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use millrace_ask::RetryBudget;
-use millrace_metadata::config::CONDITIONAL_APPEND_ENABLE;
+use millrace_metadata::config::{CONDITIONAL_APPEND_ENABLE, QUEUE_NAMES};
 use millrace_metadata::tiering::{StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
 use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, pinned};
@@ -114,7 +114,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
         return Err(Error::Refused(format!("only the schemas can return as {SCHEMAS}")));
     }
     let slices = slices(&point, saved);
-    let groups = offsets(&point, saved, name).map(|(id, _)| id.clone()).collect();
+    let groups = offsets(&point, saved, name).into_keys().collect();
     let partitions = slices.iter().map(|slice| slice.offsets.clone()).collect();
     let mut preview = Preview { point: path.clone(), taken_at: point.taken_at, partitions, groups, expired: 0 };
     let source = saved.source(folder.to_owned(), path);
@@ -135,6 +135,8 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     }
     let mut new = SavedTopic { name: name.clone(), ..saved.clone() };
     new.replication_factor = order.replication_factor.unwrap_or(new.replication_factor);
+    // No queue reads a copy with another name.
+    new.overrides.retain(|key, _| name == topic || key != QUEUE_NAMES.name);
     new.overrides.extend(order.configs.clone());
     let oldest = new.retention_ms().map_or(0, |limit| host.now().wall - limit);
     let checks = (0..).zip(&slices).map(|(number, slice)| {
@@ -242,18 +244,11 @@ fn slices(point: &Backup, saved: &SavedTopic) -> Vec<Slice> {
 }
 
 /// The groups with their offsets in the topic `saved`, if it returns under its own `name`.
-fn offsets<'a>(
-    point: &'a Backup,
-    saved: &'a SavedTopic,
-    name: &'a str,
-) -> impl Iterator<Item = (&'a String, SavedGroup)> {
+fn offsets(point: &Backup, saved: &SavedTopic, name: &str) -> groups::Groups {
     let slices = slices(point, saved);
-    point.groups.iter().filter(move |_| saved.name == name).filter_map(move |(id, group)| {
-        let own = group.offsets.iter().filter(|(topic, ..)| topic == name).cloned();
-        let end = |number: i32| slices.get(number.unsigned_abs() as usize).map(|slice| slice.offsets.end);
-        let offsets: Vec<_> =
-            own.filter_map(|(topic, at, offset, text)| Some((topic, at, end(at)?.min(offset), text))).collect();
-        (!offsets.is_empty()).then_some((id, SavedGroup { is_share: group.is_share, offsets }))
+    point.restored_groups(&point.groups, |topic, number| {
+        let slice = slices.get(number.unsigned_abs() as usize).filter(|_| topic == name && saved.name == name)?;
+        Some(slice.offsets.end)
     })
 }
 
@@ -341,8 +336,8 @@ async fn carry_out(host: &dyn Host, copy: &TopicCopy, undo: &Undo) -> Result<()>
     }
     let retry_budget = RetryBudget::new(host, OFFSETS_TIMEOUT);
     let put_back =
-        async |(id, group): (&String, SavedGroup)| loop {
-            match groups::put_back(host, id, &group).await {
+        async |(id, group): (String, SavedGroup)| loop {
+            match groups::put_back(host, &id, &group).await {
                 Err(cause) if may_pass(&cause) && retry_budget.pause().await => {}
                 result => return result.map_err(|cause| {
                     format!(
@@ -352,7 +347,7 @@ async fn carry_out(host: &dyn Host, copy: &TopicCopy, undo: &Undo) -> Result<()>
             }
         };
     let results: Vec<_> =
-        stream::iter(offsets(&point, saved, name).map(&put_back)).buffer_unordered(CALLS).collect().await;
+        stream::iter(offsets(&point, saved, name).into_iter().map(&put_back)).buffer_unordered(CALLS).collect().await;
     let fenced = if undo.replaces.is_some() { groups::fence(host, retry_budget).await } else { Ok(()) };
     results.into_iter().try_for_each(|result| result.map_err(Error::Refused)).and(fenced)
 }

@@ -58,6 +58,26 @@ pub struct ShareSettings {
     pub is_ordered: bool,
     /// Whether a record that is given up gets a dead letter (KIP-1191).
     pub has_dead_letters: bool,
+    /// Whether the rules for slow jobs apply (queues Q8 to Q14).
+    pub is_queue: bool,
+    /// How long the heartbeats of a queue's worker keep a lock at most.
+    pub max_lock_duration: Duration,
+    /// How many jobs a queue's worker may hold, however slow it is.
+    pub concurrency: i64,
+}
+
+impl ShareSettings {
+    /// The default of `max_lock_duration`, in milliseconds.
+    pub const MAX_LOCK_MS: i64 = 6 * 3_600_000;
+
+    /// Turns the brokers' settings into the defaults of a queue.
+    #[must_use]
+    pub fn for_queue(self) -> Self {
+        // Three missing heartbeats tell a dead worker from one that has closed an idle connection.
+        let heartbeat_interval = self.heartbeat_interval.min(Duration::from_secs(1));
+        // A worker runs one slow job at a time, so a queue needs more members than a plain group.
+        Self { is_queue: true, heartbeat_interval, max_size: self.max_size.saturating_mul(5), ..self }
+    }
 }
 
 /// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
@@ -162,6 +182,9 @@ impl Default for GroupConfig {
                 max_backoff: Duration::from_secs(300),
                 is_ordered: false,
                 has_dead_letters: false,
+                is_queue: false,
+                max_lock_duration: Duration::from_millis(ShareSettings::MAX_LOCK_MS.unsigned_abs()),
+                concurrency: 1,
             },
         }
     }

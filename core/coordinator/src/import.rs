@@ -16,7 +16,8 @@ pub struct Import {
     /// Whether the offsets come from a restore point instead. They apply to any topic, and replace no offset.
     pub is_restore: bool,
     /// Each partition, with our own topic id, has an offset and the metadata of its commit.
-    /// A negative offset says that the source has none.
+    /// A negative offset says that the source has none. A share group has its [`Deliveries`](crate::Deliveries) in
+    /// place of the metadata, or nothing.
     pub offsets: BTreeMap<TopicPartition, (Offset, Arc<str>)>,
 }
 

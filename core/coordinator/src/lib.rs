@@ -22,6 +22,7 @@ mod catalog;
 mod config;
 mod connections;
 mod consumer;
+mod deliveries;
 mod group;
 mod import;
 mod member_id;
@@ -42,21 +43,24 @@ mod work;
 
 pub use catalog::{AdoptedTopic, Catalog};
 pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
+pub use deliveries::{CarriedStates, Deliveries};
 pub use import::{HeldImports, Import, ImportResult};
 pub use memory::GroupPools;
 pub use outcome::{Outcome, Record, TransactionalWrite, WriteResult};
 pub use pattern::Pattern;
+pub use request::share::BacklogQuery;
 pub use request::share::{
-    AckType, Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer, ShareCall,
-    ShareHeartbeat, ShareOrigin, ShareRequest, StartOffsets,
+    AckType, Acknowledgement, Job, LeaseCall, LeaseStep, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer,
+    ShareCall, ShareHeartbeat, ShareOrigin, ShareRequest, StartOffsets,
 };
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions,
 };
+pub use response::share::Backlog;
 pub use response::share::{
-    DescribedShareGroup, DescribedShareMember, JobCounts, PartitionExchanged, ReadPlan, ShareAnswer, ShareOffset,
-    ShareResponse, ShareTopic,
+    DescribedShareGroup, DescribedShareMember, JobCounts, LeaseAnswer, PartitionExchanged, ReadPlan, ShareAnswer,
+    ShareOffset, ShareResponse, ShareTopic,
 };
 pub use response::{
     AssignedTopic, CommittedTopic, ConsumerHeartbeatResult, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,

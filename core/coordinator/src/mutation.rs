@@ -92,6 +92,26 @@ pub enum Mutation {
     TrustOldSettings,
     /// Queues Q7: a job of an ordered group is delivered again while a worker that is out of reach may still run it.
     OvertakeLostWorker,
+    /// Queues Q8: a worker gets all that it asks for.
+    IgnorePace,
+    /// Queues Q9: a worker gets only some of the partitions.
+    DealOutQueue,
+    /// Queues Q10: a lock expires although its worker sends heartbeats.
+    ExpireLiveLock,
+    /// Queues Q11: heartbeats keep the lock of a session that has ended.
+    ProlongForgottenLock,
+    /// Queues Q12: an acceptance is refused after the end of its lock, although nobody else has got the job.
+    RefuseLateAcceptance,
+    /// Queues Q12: a late acceptance finishes a job that another worker has got.
+    AcceptContestedJob,
+    /// Queues Q13: jobs that wait keep their places in flight.
+    KeepWaitingInFlight,
+    /// Queues Q14: due retries always go before new jobs.
+    RetriesGoFirst,
+    /// Queues Q8: a stuck worker keeps its buffer while others idle.
+    KeepStuckBuffer,
+    /// Queues Q18: a job that a broker has acquired for an HTTP worker counts as delivered at once.
+    CountUnconfirmedJob,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,
     /// Security S12: the assignor runs before the hidden matches of a new pattern are known.
@@ -100,6 +120,10 @@ pub enum Mutation {
     TrustClassicSubscription,
     /// Adoption E10: an imported offset replaces any other, even one that was committed here.
     ImportOverCommit,
+    /// Queues Q19: an import takes only the start offset.
+    CarryOnlyStart,
+    /// Queues Q19: an import writes its state before its pages, however many they are.
+    CarryPagesUnguarded,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -109,6 +109,8 @@ features! {
     AclGroups = 4,
     /// `topic.rules` changes while the brokers run, and restores and administrators pass limits of new topics.
     TopicRules = 4,
+    /// Queues know their topics, keep unfinished jobs, and store waiting ones apart from those in flight.
+    SlowJobs = 4,
     /// One record stands for many transactional ids of a series.
     FoldedIds = 4,
 }

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod owners;
+mod queues;
 mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -155,6 +155,8 @@ pub enum Mutation {
     ReuseFolder,
     /// Tiered storage B21: a topic that a restored cluster creates counts its epochs and tokens from zero.
     RepeatNumbersOfLostTopic,
+    /// Queues Q15: a change that drops jobs or breaks their order needs no force.
+    UnguardedQueues,
 }
 
 impl Mutation {

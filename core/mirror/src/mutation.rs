@@ -26,6 +26,10 @@ pub enum Mutation {
     ReturnKeepsFence,
     /// `end` does not look for stray writes (rule E13).
     EndWithoutLook,
+    /// A queue does not get the source's settings (rule E18).
+    QueueWithoutSettings,
+    /// A queue that the source has deleted keeps its settings (rule E18).
+    KeepDeletedQueue,
 }
 
 millrace_types::mutation_switch!(Mutation);

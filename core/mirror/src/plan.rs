@@ -14,7 +14,7 @@ use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
 use crate::host::LocalCluster;
 use crate::readiness::access::{self, Access};
-use crate::readiness::{CheckResults, Condition, FailedCondition, Step, records, setup, space};
+use crate::readiness::{CheckResults, Condition, FailedCondition, Step, queues, records, setup, space};
 use crate::source::{self, Cluster, End};
 
 /// With a lower `delete.retention.ms`, a first copy may well stop as stale (rule E8).
@@ -24,8 +24,8 @@ const NOT_CARRIED: [&str; 5] = [
     "SCRAM passwords, which the source does not reveal: set them here",
     "Kerberos, delegation tokens, super users and certificates: configure the logins here",
     "transactional ids and their epochs: a transactional producer starts anew, and only a fence stops it at the source",
-    "the members and the settings of groups: members join again",
-    "the locks of share groups: records may be delivered again",
+    "the members of groups, and the settings of consumer groups: members join again",
+    "the locks of share groups: running jobs are delivered again",
 ];
 
 /// The effects of a link.
@@ -131,6 +131,7 @@ pub fn plan<'a>(
         let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
         plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
         errors.extend(unread);
+        queues::deliveries(&scope.image, &groups, &mut checks);
         plan.add_access(
             &scope,
             access::look(source, &scope, &cluster, &names, &groups, &mut checks).await,
@@ -238,6 +239,7 @@ impl Plan {
         let mut wanted = topics::read(source, &scope.image, cluster, names).await?;
         let (carrier, mut errors) = (SettingsCopier::new(&scope.image), std::mem::take(&mut wanted.errors));
         setup::of_topics(&wanted, checks);
+        queues::schemas(scope, cluster, &wanted.topics, checks);
         let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
         let unreadable = names.iter().filter(|name| is_unreadable(name));
         errors.extend(unreadable.map(|name| Error::Forbidden(Operation::Read, format!("topic {name}"))));

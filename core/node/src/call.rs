@@ -61,6 +61,8 @@ impl Answer {
         match self {
             Self::Routed(answer) => answer,
             Self::Group(GroupResponse::Share(ShareResponse::Call(answer))) => RoutedAnswer::Data(answer.encode()),
+            Self::Group(GroupResponse::Share(ShareResponse::Backlog(found))) => RoutedAnswer::Data(found.encode()),
+            Self::Group(GroupResponse::Share(ShareResponse::Lease(times))) => RoutedAnswer::Data(times.encode()),
             Self::Group(GroupResponse::Share(ShareResponse::Jobs(all))) => RoutedAnswer::Data(JobCounts::encode(&all)),
             Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
             Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),

@@ -18,6 +18,12 @@ use millrace_types::{Offset, Principal, ScramMechanism, Timestamp, TopicPartitio
 /// The beginning of the names of a dead letter's own headers.
 pub const HEADERS: &str = "__dlq.errors.";
 
+/// The header of a redriven job that names its queue.
+pub const REDRIVE_GROUP: &str = "__redrive.group";
+/// The base sequence of a batch of redriven jobs, which has no producer id. It spares leaders a look into all other
+/// batches, and a record whose producer has merely copied the headers of such a job still reaches every group.
+pub const REDRIVE_SEQUENCE: i32 = 0x5244_5256;
+
 /// A batch takes no further dead letter above this size.
 const BATCH_BYTES: usize = 256 << 10;
 
@@ -63,6 +69,21 @@ fn may(image: &Image, user: &str, operation: Operation, kind: ResourceType, name
         principal = principal.with_groups(&["*".to_owned()]);
     }
     image.authorizer().allows(image.security(), &principal, host, operation, kind, name)
+}
+
+/// Whether the brokers may name the queue `group` in `queue.names` of a topic that it reads. That pins the retention,
+/// so the group's owner must be allowed to configure the topic.
+///
+/// The user of the dead letters counts only for the topic with the queue's name. That user may be an administrator,
+/// while the workers choose the other topics.
+#[must_use]
+pub fn may_bind(image: &Image, group: &str, topic: &str) -> bool {
+    let configures = |user: &str| may(image, user, Operation::AlterConfigs, ResourceType::Topic, topic);
+    let owner = image.resource_owner(ResourceType::Group, group);
+    let signer = image.group_configs().get(group).and_then(|own| own.get(DEAD_LETTER_USER.name));
+    !image.authorizer().is_enabled()
+        || matches!(&owner, Some(millrace_pools::Owner::User(user)) if configures(&format!("{user}@")))
+        || (group == topic && signer.is_some_and(|user| configures(user)))
 }
 
 /// Whether a dead-letter topic may have `name`. Kafka's default prefix lies outside of each team's names, so with that
@@ -148,7 +169,11 @@ impl Envelope {
             let mut add = |header: &BatchHeader, record: &RawRecord<'_>, _: &Bytes| {
                 let offset = header.offset_of(record);
                 while let Some(job) = jobs.next_if(|job| job.offset <= offset) {
-                    self.add(&mut sheet, job, Some(record).filter(|_| job.offset == offset));
+                    self.add(
+                        &mut sheet,
+                        job,
+                        Some((record, header.timestamp_of(record))).filter(|_| job.offset == offset),
+                    );
                 }
                 Ok(())
             };
@@ -160,7 +185,9 @@ impl Envelope {
         DeadLetters { batch: batch.map(|batch| (self.target.1, batch, offsets)), problem }
     }
 
-    fn add(&self, sheet: &mut BatchDraft, job: &DeadJob, record: Option<&RawRecord<'_>>) {
+    fn add(&self, sheet: &mut BatchDraft, job: &DeadJob, found: Option<(&RawRecord<'_>, Timestamp)>) {
+        let (record, timestamp) = found.unzip();
+        let record = record.filter(|_| self.copies);
         if sheet.batch.size() >= BATCH_BYTES {
             return;
         }
@@ -179,7 +206,8 @@ impl Envelope {
         // A redrive reads such a job from its topic, which may be a new one of the same name by then.
         let is_bare = record.is_none_or(|it| it.key.is_none() && it.value.is_none());
         let id = is_bare.then(|| ("topic.id", self.source_ids.clone()));
-        let own: Vec<_> = own.into_iter().chain(id).map(|(name, value)| (format!("{HEADERS}{name}"), value)).collect();
+        let own = own.into_iter().chain(timestamp.map(|time| ("timestamp", time.to_string()))).chain(id);
+        let own: Vec<_> = own.map(|(name, value)| (format!("{HEADERS}{name}"), value)).collect();
         let kept = record.and_then(|record| record.headers().ok()).into_iter().flatten();
         let kept = kept.filter_map(|header| header.ok().and_then(|(name, value)| Some((name?, value))));
         let headers = kept

@@ -14,9 +14,11 @@ use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
 
+use crate::connection_state::ParkedSessions;
 use crate::delays::Delays;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
+use crate::job_batches::JobBatches;
 use crate::log_pools::LogPools;
 use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
@@ -54,6 +56,10 @@ pub struct FrontState {
     pub(crate) transaction_pools: TransactionPools,
     /// The partitions that take no more delayed jobs.
     pub(crate) delays: Delays,
+    /// The decompressed batches from which workers take their jobs.
+    pub(crate) job_batches: JobBatches,
+    /// The share sessions of workers whose connections have ended during a job.
+    pub(crate) parked_sessions: ParkedSessions,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
     pub(crate) process: u64,
     /// The generator of producer ids (KIP-98).
@@ -97,6 +103,8 @@ impl FrontState {
             group_pools: GroupPools::new(&pools, group_bytes, settings.memory(Share::Delayed)),
             transaction_pools: TransactionPools::new(&pools, settings.memory(Share::Transactions)),
             delays: Delays::default(),
+            job_batches: JobBatches::default(),
+            parked_sessions: ParkedSessions::default(),
             pools,
             directory,
             settings,
@@ -115,9 +123,11 @@ impl FrontState {
         }
     }
 
-    /// Drops cached responses that no request has used since the last call. The host calls it every few seconds.
+    /// Drops cached responses that no request has used since the last call, and the decompressed batches of queues.
+    /// The host calls it every few seconds.
     pub fn sweep_responses(&self) {
         self.responses.sweep();
+        self.job_batches.clear();
     }
 
     /// The names that are not created automatically, because the link may be about to mirror them (adoption E7). The

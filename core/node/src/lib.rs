@@ -22,6 +22,7 @@ mod front_state;
 pub mod group;
 mod hanging;
 pub mod host;
+mod job_batches;
 pub mod journals;
 pub mod log_pools;
 pub mod loggers;

@@ -117,6 +117,10 @@ pub enum Mutation {
     WriteDeadLettersForAnybody,
     /// Queues Q4: a fetch returns batches of a scheduled topic that are not due.
     FetchBeforeDue,
+    /// Queues Q4: a scheduled topic trusts the greatest timestamp in the header of a compressed batch.
+    TrustDueTimeOfHeader,
+    /// Queues Q17: every share group gets the jobs that one queue has sent again.
+    RedriveToAllGroups,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -1,31 +1,41 @@
 //! The schemas that the registry has confirmed for topics with validation, so that only a first use has to ask it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_metadata::Image;
 use millrace_types::schema::SchemaUse;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 /// The most confirmations that are kept.
 const KEPT_MAX: usize = 16_384;
 
-/// The confirmations of one broker, with the number of times that they were forgotten.
+/// The most topics whose refusals are counted.
+const COUNTED_MAX: usize = 1_000;
+
+/// The confirmations and the refusals of one broker.
 #[derive(Debug, Default)]
-pub struct RegisteredSchemas(RwLock<(u64, BTreeSet<SchemaUse>)>);
+pub struct RegisteredSchemas {
+    /// The confirmations, after the number of times that they were forgotten.
+    confirmed: RwLock<(u64, BTreeSet<SchemaUse>)>,
+    /// The number of refused batches of each topic.
+    refused: Mutex<BTreeMap<Arc<str>, u64>>,
+}
 
 impl RegisteredSchemas {
     pub(crate) fn has(&self, used: &SchemaUse) -> bool {
-        self.0.read().1.contains(used)
+        self.confirmed.read().1.contains(used)
     }
 
     /// The value to pass to [`Self::confirm`]. It must be read before the registry is.
     pub fn generation(&self) -> u64 {
-        self.0.read().0
+        self.confirmed.read().0
     }
 
     /// Keeps confirmations, unless the registry has changed since `generation`.
     pub fn confirm(&self, generation: u64, uses: impl Iterator<Item = SchemaUse>) {
-        let (present, kept) = &mut *self.0.write();
+        let (present, kept) = &mut *self.confirmed.write();
         for used in uses.filter(|_| *present == generation) {
             if kept.len() == KEPT_MAX {
                 kept.clear();
@@ -34,9 +44,26 @@ impl RegisteredSchemas {
         }
     }
 
+    /// Counts a refused batch. If there is no room for its topic, the topic with the fewest is dropped.
+    pub(crate) fn count_refusal(&self, topic: &Arc<str>) {
+        let mut all = self.refused.lock();
+        if all.len() >= COUNTED_MAX && !all.contains_key(topic) {
+            let least = all.iter().min_by_key(|(_, count)| **count).map(|(name, _)| Arc::clone(name));
+            all.retain(|name, _| Some(name) != least.as_ref());
+        }
+        *all.entry(Arc::clone(topic)).or_default() += 1;
+    }
+
+    /// Returns the number of refused batches of each topic, and forgets the topics that `image` lacks.
+    pub fn refusals(&self, image: &Image) -> BTreeMap<Arc<str>, u64> {
+        let mut all = self.refused.lock();
+        all.retain(|name, _| image.topic(name).is_some());
+        all.clone()
+    }
+
     /// Drops all confirmations, after a change of the registry.
     pub fn forget(&self) {
-        let (generation, kept) = &mut *self.0.write();
+        let (generation, kept) = &mut *self.confirmed.write();
         *generation += 1;
         kept.clear();
     }

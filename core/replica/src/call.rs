@@ -26,6 +26,8 @@ pub enum Caller {
     Metadata,
     /// The state machine that passes on the calls of other brokers.
     Calls,
+    /// The questions of leaders for the unfinished jobs of queues.
+    Queues,
     /// The search for transactions that no coordinator will end.
     Hanging,
 }

@@ -28,6 +28,7 @@
 //! | `memory.rs` | the charges for producers and keys, and the early expiry of producers |
 //! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
+//! | `queues.rs` | retention spares unfinished jobs, and producers are refused if there are too many |
 //! | `integrity.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `corrupt_range.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
 //! | `reopening.rs` | when a replica or witness opens again after a passing failure |
@@ -59,6 +60,7 @@ mod log;
 mod members;
 mod memory;
 pub mod mutation;
+mod queues;
 mod reopening;
 mod replica;
 mod requests;
@@ -81,6 +83,7 @@ mod witness;
 pub use self::core::Core;
 pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo, SourceBatches};
 pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, StoreTicket, TargetVoters};
+pub use event::{QueueQuestion, UnfinishedJobs};
 pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
 pub use keys::Loaded;

@@ -173,6 +173,8 @@ pub enum Mutation {
     GiveUpPastOthers,
     /// Corrupt records are given up while a voter that may have them is unreachable (rule W8).
     GiveUpWithoutVoter,
+    /// Retention deletes unfinished jobs (queues Q16).
+    DeleteUnfinishedJobs,
 }
 
 millrace_types::mutation_switch!(Mutation);

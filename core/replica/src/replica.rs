@@ -34,6 +34,7 @@ use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::memory::ReplicaMemory;
+use crate::queues::Queues;
 use crate::reopening::{OpenJobs, Reopening};
 use crate::requests::{Next, Requests};
 use crate::reservation::Reservation;
@@ -92,6 +93,8 @@ pub struct Replica {
     corrupt_range: Option<Box<CorruptRangeRepair>>,
     /// Only replicas with tiered storage pay for it.
     tiering: Option<Box<Tiering>>,
+    /// Only leaders of topics with queues pay for it.
+    queues: Option<Box<Queues>>,
     store: Arc<StoreHealth>,
     eligibility: Eligibility,
     members: Members,
@@ -99,7 +102,7 @@ pub struct Replica {
     reopening: Reopening,
     jobs: OpenJobs,
     replication: Replication,
-    timing: Settings,
+    timing: Box<Settings>,
     /// When a busy follower next writes its high watermark to the file `committed`.
     next_commit_note: Instant,
     /// The wake-up time last requested from the host.
@@ -140,6 +143,7 @@ impl Replica {
             integrity: IntegrityTasks::default(),
             corrupt_range,
             tiering: None,
+            queues: None,
             store: parts.store,
             eligibility: Eligibility::default(),
             members: Members::default(),
@@ -147,7 +151,7 @@ impl Replica {
             reopening: Reopening::default(),
             jobs: OpenJobs::default(),
             replication,
-            timing,
+            timing: Box::new(timing),
             next_commit_note: Instant::ZERO,
             timer: Instant::NEVER,
         }
@@ -267,6 +271,9 @@ impl Replica {
                     self.integrity.wake(now.instant);
                     self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
                 }
+            }
+            ReplicaEvent::QueueAnswered(question, jobs) => {
+                self.queues.iter_mut().for_each(|queues| queues.answered(&question, jobs));
             }
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
@@ -440,6 +447,7 @@ impl Replica {
 
     fn configure(&mut self, now: Now, log: LogConfig, replication: Replication, out: &mut Vec<ReplicaEffect>) {
         self.state.log.configure(log);
+        self.queues.iter_mut().for_each(|queues| queues.begin_again());
         self.replication = replication;
         self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
         if matches!(self.state.lifecycle.phase(), Phase::Opened | Phase::Running | Phase::Stopping) {

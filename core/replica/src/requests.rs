@@ -45,6 +45,7 @@ use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyT
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::log::{Entry, LogFailed};
+use crate::queues;
 use crate::state::State;
 
 /// How long a request may wait for the local disk, even if the client's timeout is shorter.
@@ -254,7 +255,7 @@ impl Requests {
             Entry::Batches(batches, ..) => (batches.size(), batches.records(), None),
             Entry::Marker(marker, _) => (0, 0, Some(state.view.log.open_transaction(marker.producer.id))),
         };
-        let appended = match self.append(entry, epoch, now, state) {
+        let appended = match queues::admit(from, &entry, state).and_then(|()| self.append(entry, epoch, now, state)) {
             Ok(appended) => appended,
             Err(error) => {
                 let failed = state.log.append_failed(&error);

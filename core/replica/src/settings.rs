@@ -1,5 +1,6 @@
 //! Derives the settings of a partition's log and replication from those of its topic and broker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::Image;
@@ -11,10 +12,13 @@ use millrace_metadata::config::{
 use millrace_metadata::membership::Feature;
 use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
-use millrace_storage::{CompactionConfig, ConditionalConfig, LogConfig};
+use millrace_storage::{CompactionConfig, ConditionalConfig, LogConfig, QueueConfig};
 
 /// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
+
+/// `queue.max.bytes` of a topic that has neither that key nor `retention.bytes`.
+const QUEUE_MAX_BYTES: u64 = 10 << 30;
 
 /// Builds a log's settings from the topic's settings and this broker's config. `image` is the cluster metadata, and
 /// includes that config.
@@ -36,6 +40,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         // Retention applies only if `cleanup.policy` includes `delete`; -1 turns it off.
         retention_ms: if has_retention { topic.retention_ms } else { -1 },
         retention_bytes: if has_retention { topic.retention_bytes } else { -1 },
+        queues: queues(topic),
         compaction: compaction(topic, image),
         conditional: topic.conditional_bytes.map(|bytes| ConditionalConfig {
             // The old keys of a tiered log are not on the disk, unless it is compacted (rule B17).
@@ -68,6 +73,16 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         is_journaled: image.membership().supports(Feature::SharedJournal),
         ..LogConfig::default()
     }
+}
+
+/// Returns the queues of a topic. A mirror needs none, since its source has asked them.
+fn queues(topic: &TopicSettings) -> Option<Arc<QueueConfig>> {
+    // Retention keeps a whole segment, whatever its limit is.
+    let retained = (topic.delete && topic.retention_bytes >= 0)
+        .then(|| topic.retention_bytes.unsigned_abs().max(u64::try_from(topic.segment_bytes).unwrap_or(0)));
+    let max_bytes = topic.queue_max_bytes.or(retained).unwrap_or(QUEUE_MAX_BYTES);
+    let has_jobs = !topic.queues.is_empty() && topic.origin != Origin::Mirror;
+    has_jobs.then(|| Arc::new(QueueConfig { names: topic.queues.clone(), max_bytes }))
 }
 
 /// Returns the settings of compaction if the topic is compacted. Nothing is compacted until an upgrade is finalized,
@@ -182,6 +197,19 @@ mod tests {
         let flushes =
             |policy| logs(&image, &[("conditional.append.enable", "true"), ("cleanup.policy", policy)]).flush_messages;
         assert_eq!(["compact", "delete"].map(flushes), [1, 100]);
+    }
+
+    #[test]
+    fn the_bound_of_a_queue_follows_the_size_limit_of_its_topic() {
+        let image = image(&[]);
+        let bound = |pair| logs(&image, &[("queue.names", "q"), pair]).queues.unwrap().max_bytes;
+        assert_eq!(bound(("retention.bytes", "-1")), 10 << 30);
+        assert_eq!(bound(("retention.bytes", "5")), 1 << 30);
+        assert_eq!(bound(("retention.bytes", "5000000000")), 5_000_000_000);
+        assert_eq!(bound(("queue.max.bytes", "2000000")), 2_000_000);
+        assert_eq!(logs(&image, &[]).queues, None);
+        let topic = TopicSettings::resolve(&map(&[("queue.names", "q")]), &image.layers());
+        assert_eq!(log_config(&TopicSettings { origin: Origin::Mirror, ..topic }, &image).queues, None);
     }
 
     #[test]

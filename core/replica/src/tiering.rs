@@ -33,6 +33,8 @@ pub(crate) struct Tiering {
     eviction: Eviction,
     /// The log start offset that was written because the folder is gone.
     given_up: Offset,
+    /// The last [`UploadEffect::Expired`], until the replica takes it.
+    expired: Option<Offset>,
     /// The offsets from which the published status was computed.
     shown: Option<[Offset; 3]>,
     /// Whether this replica has tried to pass a claim. It does so once, or two copies could depose each other for ever.
@@ -64,6 +66,7 @@ impl Tiering {
             filling: None,
             eviction: UNCHECKED,
             given_up: 0,
+            expired: None,
             shown: None,
             has_passed_claim: false,
             deadline,
@@ -158,6 +161,11 @@ impl Tiering {
         let is_confirmed = self.uploader.as_ref().is_some_and(|uploader| uploader.confirmed().is_some());
         let needs_store = log.config().tier.as_ref().is_some_and(|tier| tier.copies && !tier.keeps_all_local);
         log.local_start() == log.log_start() && (is_confirmed || !needs_store)
+    }
+
+    /// Takes the end of the expired objects of a topic with queues.
+    pub(crate) const fn take_expired(&mut self) -> Option<Offset> {
+        self.expired.take()
     }
 
     /// Forgets the plans that a truncation makes wrong.
@@ -266,6 +274,7 @@ impl Tiering {
                     out.push(ReplicaEffect::Store { ticket: StoreTicket::Upload(ticket), lane, request })
                 }
                 UploadEffect::Pack(ticket, pack) => out.push(ReplicaEffect::Job(DiskJob::pack(ticket, pack))),
+                UploadEffect::Expired(end) => self.expired = Some(end),
                 UploadEffect::RaiseStart(start) => state.log.write_log_start(start, out),
             }
         }

@@ -86,6 +86,9 @@ pub struct PartitionView {
     /// See [`Self::nonces`].
     nonces: ArcSwapOption<Vec<(LeaderEpoch, u32)>>,
     tier_status: ArcSwapOption<TierStatus>,
+    queue_refusal: ArcSwapOption<String>,
+    /// Whether the leader is to ask its queues for their room for delayed jobs. It clears the flag when it does.
+    pub needs_delay_room: AtomicBool,
     configuration: ArcSwapOption<Configuration>,
     violation: OnceLock<InvariantViolation>,
 }
@@ -120,6 +123,8 @@ impl PartitionView {
             has_cut: AtomicBool::new(false),
             nonces: ArcSwapOption::empty(),
             tier_status: ArcSwapOption::empty(),
+            queue_refusal: ArcSwapOption::empty(),
+            needs_delay_room: AtomicBool::new(false),
             configuration: ArcSwapOption::empty(),
             violation: OnceLock::new(),
         }
@@ -323,6 +328,16 @@ impl PartitionView {
         if status.is_some() || self.tier_status.load().is_some() {
             self.tier_status.store(status.map(Arc::new));
         }
+    }
+
+    /// The reason and the remedy, if this replica leads and refuses producers because a queue is full.
+    #[must_use]
+    pub fn queue_refusal(&self) -> Option<Arc<String>> {
+        self.queue_refusal.load_full().filter(|_| self.leader_epoch().is_some())
+    }
+
+    pub(crate) fn set_queue_refusal(&self, text: Option<String>) {
+        self.queue_refusal.store(text.map(Arc::new));
     }
 
     /// The members of the partition as this replica knows them; `None` until it takes part.

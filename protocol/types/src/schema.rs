@@ -75,13 +75,22 @@ impl Part {
         format!("{topic}-{}", self.name())
     }
 
+    /// The header that can name the schema of this part.
+    #[must_use]
+    pub const fn header(self) -> &'static str {
+        match self {
+            Self::Key => "__key_schema_id",
+            Self::Value => "__value_schema_id",
+        }
+    }
+
     /// Finds the schema of this part: in the record's last header for it, or else at the start of its `bytes`.
     pub fn framed<'a>(
         self,
         bytes: &'a [u8],
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Option<Framed<'a>> {
-        let name: &[u8] = if self == Self::Key { b"__key_schema_id" } else { b"__value_schema_id" };
+        let name = self.header().as_bytes();
         let header = headers.filter(|(key, _)| *key == name).last().and_then(|(_, value)| value);
         let (id, rest) = match header.unwrap_or(bytes).split_first()? {
             (0, rest) => {

@@ -94,6 +94,13 @@ impl Log {
             && matches!(self.producers.check(header, None, self.config.max_producers), Ok(Sequence::Due))
     }
 
+    /// Whether a batch repeats one that the log has.
+    #[must_use]
+    pub fn is_repeated(&self, batches: &ValidBatches) -> bool {
+        let checked = self.producers.check(batches.header(), None, self.config.max_producers);
+        matches!(checked, Ok(Sequence::Duplicate { .. }) | Err(AppendError::DuplicateSequence { .. }))
+    }
+
     /// Checks that the log takes writes, and has no leader epoch after `epoch`.
     pub(super) fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), AppendError> {
         self.check_writable()?;

@@ -96,7 +96,9 @@ impl Log {
         // Count and look up in one copy of the list, since a swap may merge segments in between.
         let (segments, certain) = (self.segments(), self.certain(now.wall));
         let (deleted, surplus) = self.count_deleted(&segments, certain, high_watermark);
-        if deleted == segments.len() {
+        // A queue may keep expired segments, and each check would then add a small one.
+        let may_stay = self.config.queues.is_some();
+        if deleted == segments.len() && (deleted == 1 || !may_stay) {
             self.seal(now);
         }
         let first = segments.get(deleted);
@@ -110,7 +112,7 @@ impl Log {
                 self.drop_below_start(now.instant);
             }
         }
-        if deleted == 0 && self.is_disk_full() {
+        if (deleted == 0 || may_stay) && self.is_disk_full() {
             maintenance.jobs.extend(self.shrink(now));
         }
         for segment in self.segments() {
@@ -118,6 +120,22 @@ impl Log {
         }
         maintenance.next = self.next_check(now);
         maintenance
+    }
+
+    /// Estimates the size of the local records from `offset` on, without reading the disk.
+    #[must_use]
+    pub fn estimate_bytes_from(&self, offset: Offset) -> u64 {
+        let rest = |segment: &Arc<Segment>| {
+            let (base, next, used) = (segment.base(), segment.next(), segment.used());
+            if offset <= base {
+                return used;
+            }
+            let has_index = segment.content().read().index().is_some();
+            let evenly = used.saturating_mul(offset.abs_diff(base)) / next.abs_diff(base).max(1);
+            used.saturating_sub(if has_index { segment.position_of(offset) } else { evenly })
+        };
+        let segments = self.published.segments.load();
+        segments.iter().rev().take_while(|segment| segment.next() > offset).map(rest).sum()
     }
 
     pub(super) fn is_readable(&self) -> bool {

@@ -131,7 +131,7 @@ async function redrive(visit, cluster) {
   await visit.click("Send");
   await closed(visit);
   await visit.see(/Waiting\s*1\D.*Dead\s*0/s, ".figures");
-  for (const path of ["queues/mail", "groups/mail.redrive", "topics/mail", "topics/dlq.mail"]) {
+  for (const path of ["queues/mail?force=true", "groups/mail.redrive", "topics/mail", "topics/dlq.mail"]) {
     await cluster.ask("DELETE", path);
   }
 }

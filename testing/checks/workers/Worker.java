@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.Socket;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
@@ -23,13 +24,19 @@ public class Worker {
   }
 
   public static void main(String[] args) {
-    Map<String, Object> config = Map.of(
-        "bootstrap.servers", args[0], "group.id", args[1], "share.acknowledgement.mode", "explicit", "max.poll.records", 10);
+    boolean hasDefaults = args.length > 3;
+    Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", args[0], "group.id", args[1]));
+    if (!hasDefaults) {
+      config.putAll(Map.of("share.acknowledgement.mode", "explicit", "max.poll.records", 10));
+    }
     try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(args[1]));
       while (true) {
         for (var job : consumer.poll(Duration.ofSeconds(1))) {
-          consumer.acknowledge(job, run(Integer.parseInt(args[2]), job.value()));
+          var outcome = run(Integer.parseInt(args[2]), job.value());
+          if (!hasDefaults) {
+            consumer.acknowledge(job, outcome);
+          }
         }
       }
     }

@@ -31,7 +31,11 @@ func run(port string, job []byte) kgo.AckStatus {
 
 func main() {
 	seeds, queue := strings.Split(os.Args[1], ","), os.Args[2]
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ShareGroup(queue), kgo.ConsumeTopics(queue), kgo.ShareMaxRecords(10))
+	options := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ShareGroup(queue), kgo.ConsumeTopics(queue)}
+	if hasDefaults := len(os.Args) > 4; !hasDefaults {
+		options = append(options, kgo.ShareMaxRecords(10))
+	}
+	client, err := kgo.NewClient(options...)
 	if err != nil {
 		log.Fatal(err)
 	}

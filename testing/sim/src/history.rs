@@ -11,6 +11,7 @@ use crate::coverage::Coverage;
 use crate::invariant::atomic::Transactions;
 use crate::invariant::degraded::Service;
 use crate::invariant::delivered::Deliveries;
+use crate::invariant::jobs::Jobs;
 use crate::invariant::leased::Leases;
 use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
@@ -81,6 +82,8 @@ pub struct History {
     pub guest: Guest,
     /// The deliveries of a run with a share group.
     pub deliveries: Deliveries,
+    /// The jobs of a run with slow ones.
+    pub jobs: Jobs,
     /// The history of a run with a key-value store.
     pub keys: Keys,
     /// The results of clients during a lasting fault.

@@ -23,5 +23,6 @@ pub mod world;
 
 pub use coverage::{Case, Coverage};
 pub use invariant::delivered::Shared;
+pub use invariant::jobs::JobCases;
 pub use observed::{Guarded, Reached};
 pub use world::{Changes, Counts, Report, run};

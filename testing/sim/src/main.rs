@@ -11,7 +11,7 @@ use clap::Parser;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
-use millrace_sim::{Changes, Counts, Coverage, Guarded, Reached, Report, Shared};
+use millrace_sim::{Changes, Counts, Coverage, Guarded, JobCases, Reached, Report, Shared};
 
 /// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
@@ -50,6 +50,9 @@ struct Arguments {
     /// Simulate clusters with a job queue.
     #[arg(long, group = "kind")]
     queue: bool,
+    /// Simulate queues with slow jobs and an operator.
+    #[arg(long, group = "kind")]
+    jobs: bool,
     /// Simulate clusters with tiered storage.
     #[arg(long, group = "kind")]
     tiered: bool,
@@ -68,6 +71,9 @@ struct Arguments {
     /// Simulate clusters that are lost, and restored from their store.
     #[arg(long, group = "kind")]
     restore: bool,
+    /// Simulate restores and promotions of a job queue.
+    #[arg(long, group = "kind")]
+    carry: bool,
     /// Simulate clusters with a lasting fault of one broker or one link.
     #[arg(long, group = "kind")]
     degraded: bool,
@@ -139,12 +145,14 @@ impl Arguments {
             None if self.security => Profile::Security,
             None if self.share => Profile::Share,
             None if self.queue => Profile::Queue,
+            None if self.jobs => Profile::Jobs,
             None if self.tiered => Profile::Tiered,
             None if self.keys => Profile::Keys,
             None if self.adoption => Profile::Adoption,
             None if self.corruption => Profile::Corruption,
             None if self.journals => Profile::Journals,
             None if self.restore => Profile::Restore,
+            None if self.carry => Profile::Carry,
             None if self.degraded => Profile::Degraded,
             None if self.everything => Profile::Everything,
             None => Profile::Single,
@@ -267,8 +275,9 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         Profile::Tiered | Profile::Keys | Profile::Adoption | Profile::Corruption | Profile::Restore
     );
     let is_long = has_cases && sweep.kinds == Kinds::All && totals.seeds >= Coverage::COMPLETE_WITHIN;
-    let missing =
-        totals.counts.coverage.missing().filter(|_| is_long).inspect(|case| println!("the sweep has no {case}"));
+    let has_all_jobs = sweep.profile == Profile::Jobs && totals.seeds >= JobCases::COMPLETE_WITHIN;
+    let missing = if has_all_jobs { totals.counts.jobs.missing() } else { totals.counts.coverage.missing() };
+    let missing = missing.filter(|_| is_long || has_all_jobs).inspect(|case| println!("the sweep has no {case}"));
     Ok(if totals.failed.is_empty() && exceptions.is_ok() && missing.is_none() {
         ExitCode::SUCCESS
     } else {
@@ -300,6 +309,9 @@ fn print(totals: &Totals, begin: Instant) {
     }
     if counts.shared != Shared::default() {
         println!("{}", counts.shared);
+    }
+    if counts.jobs != JobCases::default() {
+        println!("{}", counts.jobs);
     }
     if counts.coverage != Coverage::default() {
         println!("{}", counts.coverage);

@@ -116,7 +116,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let storage = storage.or_else(|| named(name, full_disk::STORAGE.iter().copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
         let node = node.or_else(|| named(name, journals::NODE.iter().chain(degraded::NODE).copied()));
-        let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
+        let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().chain(share::REPLICA).copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
         let peer = peer.or_else(|| named(name, degraded::CLUSTER.iter().copied()));
@@ -124,9 +124,9 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));
-        let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
-        let coordinator =
-            coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().chain(share::QUEUE_COORDINATOR).copied()));
+        let metadata = metadata.or_else(|| named(name, share::METADATA.iter().copied()));
+        let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::coordinator()).copied());
+        let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || {
             millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().chain(restore::TIER).copied()), run)
@@ -192,9 +192,7 @@ mod table {
             .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
             .chain(only_in(Profile::Security, security::NODE))
             .chain(only_in(Profile::Security, security::METADATA))
-            .chain(only_in(Profile::Share, share::COORDINATOR))
-            .chain(only_in(Profile::Queue, share::QUEUE_COORDINATOR))
-            .chain(only_in(Profile::Queue, share::QUEUE_NODE))
+            .chain(share::rules())
             .chain(only_in(Profile::Tiered, tiered::TIER))
             .chain(only_in(Profile::Tiered, tiered::STORAGE))
             .chain(only_in(Profile::Tiered, tiered::METADATA))
@@ -218,7 +216,7 @@ mod table {
             .collect()
     }
 
-    fn only_in<M: std::fmt::Debug>(profile: Profile, rows: &[(M, Catcher)]) -> impl Iterator<Item = Rule> {
+    pub(super) fn only_in<M: std::fmt::Debug>(profile: Profile, rows: &[(M, Catcher)]) -> impl Iterator<Item = Rule> {
         rows.iter().map(move |(mutation, catcher)| Rule { only_in: Some(profile), ..cluster(mutation, *catcher) })
     }
 
@@ -534,11 +532,12 @@ mod tests {
             .iter()
             .chain(membership::METADATA)
             .chain(security::METADATA)
+            .chain(share::METADATA)
             .chain(tiered::METADATA)
             .chain(restore::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
-        let coordinator = exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).chain(adoption::COORDINATOR);
-        unlisted.extend(coordinator.chain(share::QUEUE_COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")));
+        let coordinator = exactly_once::COORDINATOR.iter().chain(share::coordinator()).chain(adoption::COORDINATOR);
+        unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =
             all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();

@@ -1,6 +1,7 @@
 //! The settings and fault rates of a run. They are drawn from the seed once, and printed in the trace.
 
 mod adoption;
+mod carry;
 mod cluster;
 mod corruption;
 mod degraded;
@@ -8,6 +9,7 @@ mod everything;
 mod exactly_once;
 mod faults;
 mod focus;
+mod jobs;
 mod keys;
 mod membership;
 mod restore;
@@ -22,6 +24,7 @@ pub use degraded::{DegradedOptions, Lasting, Load, NEAR, Routes};
 pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
 pub use faults::FaultOptions;
 pub use focus::Focus;
+pub use jobs::{JOBS, JobsOptions};
 pub use keys::{KeysOptions, MOST_DRIFT, STORE};
 pub use membership::{Action, Ending, FIRST_SEED_OF_ALL_LEVELS, MembershipOptions, Origin};
 pub use restore::RestoreOptions;
@@ -56,6 +59,8 @@ pub enum Profile {
     Share,
     /// A cluster with a job queue on compacted, transactional and tiered topics.
     Queue,
+    /// A cluster with slow jobs, and an operator who changes their queue.
+    Jobs,
     /// A cluster with tiered storage.
     Tiered,
     /// A cluster with a key-value store and locks.
@@ -68,6 +73,8 @@ pub enum Profile {
     Journals,
     /// A cluster that is lost, and restored from its store.
     Restore,
+    /// A cluster that gets a queue by a restore or a promotion.
+    Carry,
     /// A cluster with a lasting fault of one broker or one link.
     Degraded,
     /// A cluster with all features that need no second cluster.
@@ -88,12 +95,14 @@ impl Profile {
             Self::Security => " --security".to_owned(),
             Self::Share => " --share".to_owned(),
             Self::Queue => " --queue".to_owned(),
+            Self::Jobs => " --jobs".to_owned(),
             Self::Tiered => " --tiered".to_owned(),
             Self::Keys => " --keys".to_owned(),
             Self::Adoption => " --adoption".to_owned(),
             Self::Corruption => " --corruption".to_owned(),
             Self::Journals => " --journals".to_owned(),
             Self::Restore => " --restore".to_owned(),
+            Self::Carry => " --carry".to_owned(),
             Self::Degraded => " --degraded".to_owned(),
             Self::Everything => " --everything".to_owned(),
         }
@@ -214,6 +223,8 @@ pub struct Options {
     pub security: Option<SecurityOptions>,
     /// The settings of the share group; `None` if the run has none.
     pub share: Option<ShareOptions>,
+    /// The queue with slow jobs; `None` if the run has none.
+    pub jobs: Option<JobsOptions>,
     /// The settings of the store and of tiered topics; `None` if the run has no store.
     pub tiered: Option<TieredOptions>,
     /// The clients and faults of the key-value store; `None` if the run has none.
@@ -271,12 +282,14 @@ impl Options {
             Profile::Security => options.draw_security(rng),
             Profile::Share => options.draw_share(rng),
             Profile::Queue => options.draw_queue(rng),
+            Profile::Jobs => options.draw_jobs(rng),
             Profile::Tiered => options.draw_tiered(rng, kinds),
             Profile::Keys => options.draw_keys(rng, kinds),
             Profile::Adoption => options.draw_adoption(rng, kinds),
             Profile::Corruption => options.corrupt_everywhere(rng, kinds),
             Profile::Journals => options.damage_journals(rng),
             Profile::Restore => options.draw_restore(rng, kinds),
+            Profile::Carry => options.draw_carry(rng, kinds),
             Profile::Degraded => options.draw_degraded(rng),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
@@ -368,6 +381,7 @@ impl Options {
             exactly_once: None,
             security: None,
             share: None,
+            jobs: None,
             tiered: None,
             keys: None,
             adoption: None,

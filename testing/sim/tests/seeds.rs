@@ -29,18 +29,20 @@ const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 13] = [
+const NAMED: &[Profile] = &[
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
     Profile::Share,
     Profile::Queue,
+    Profile::Jobs,
     Profile::Tiered,
     Profile::Keys,
     Profile::Adoption,
     Profile::Corruption,
     Profile::Journals,
     Profile::Restore,
+    Profile::Carry,
     Profile::Degraded,
     Profile::Everything,
 ];
@@ -76,7 +78,7 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
     let seed = |line: &str| {
         let (word, rest) = line.split_once(' ').unwrap_or_default();
-        if let Some(profile) = NAMED.into_iter().find(|profile| profile.arguments() == format!(" --{word}")) {
+        if let Some(profile) = NAMED.iter().copied().find(|profile| profile.arguments() == format!(" --{word}")) {
             return (rest.parse().unwrap(), profile);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
@@ -213,6 +215,12 @@ fn a_queue_works_in_the_first_seeds() {
 }
 
 #[test]
+fn slow_jobs_work_in_the_first_seeds() {
+    (1..4).for_each(|seed| passes(seed, Profile::Jobs));
+    assert_eq!(checked(0, Profile::Jobs), run(0, Profile::Jobs), "the runs of one seed differ");
+}
+
+#[test]
 fn one_run_has_all_features() {
     let counts = checked(0, Profile::Everything).counts;
     let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
@@ -259,6 +267,18 @@ fn broken_rules_of_restores_and_adoptions_are_noticed() {
             let (seed, _) = found.unwrap_or_else(|| panic!("{} survives", rule.name));
             println!("noticed {}: seed {seed} of {option}", rule.name);
         }
+    }
+}
+
+#[test]
+fn a_queue_that_is_carried_without_its_finished_jobs_is_noticed() {
+    for is_restore in [true, false] {
+        let draw = |seed| Options::draw(&mut SeededRng::new(seed).split(), Profile::Carry, Kinds::All);
+        let found = (0..40).filter(|seed| draw(*seed).restore.is_some() == is_restore).find(|seed| {
+            let report = mutation::with_broken(Some("CarryOnlyStart"), || run(*seed, Profile::Carry)).unwrap();
+            report.violation.is_some_and(|one| one.invariant == "carried")
+        });
+        passes(found.unwrap(), Profile::Carry);
     }
 }
 

@@ -1,9 +1,10 @@
 //! Holds a lock while a command runs: renews the lease, and reports renewals and signals to the watchdog.
 
+use std::ffi::OsString;
 use std::io::{self, PipeReader, PipeWriter, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use millrace_client::ClientError;
@@ -23,7 +24,7 @@ use crate::error::CliError;
 use crate::exit_code::EXIT_FENCED;
 
 /// With a shorter lease, the margin after SIGKILL would be only a few ticks of the watchdog.
-const TTL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const TTL_MIN: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(args: &LockArgs) -> Result<(), CliError> {
     if args.ttl() < TTL_MIN {
@@ -55,8 +56,15 @@ async fn supervise(args: &LockArgs, lock: &Lock, since: Duration, signals: &mut 
     let [children, user1, user2] =
         [SignalKind::child(), SignalKind::user_defined1(), SignalKind::user_defined2()].map(signal);
     let (mut children, mut user1, mut user2) = (children?, user1?, user2?);
-    let watchdog = Watchdog::start(args, lock.token(), since)
-        .map_err(|error| CliError::new(format!("cannot start the watchdog process: {error}")))?;
+    let started = Watchdog::start(&[], &args.command, Deadlines::of(since, args.ttl()), |process| {
+        process
+            .env("MILLRACE_LOCK_TOKEN", lock.token().to_string())
+            .env("MILLRACE_LOCK_FENCE", args.fence(lock.token()))
+            .env("MILLRACE_LOCK_TOPIC", &args.topic)
+            .env("MILLRACE_LOCK_PARTITION", args.partition.unwrap_or(0).to_string());
+    });
+    let (watchdog, _) =
+        started.map_err(|error| CliError::new(format!("cannot start the watchdog process: {error}")))?;
     let (mut status, mut failure) = (None::<ExitStatus>, None);
     let forward = async {
         while status.is_none() {
@@ -110,35 +118,42 @@ async fn renew(lock: &Lock, ttl: Duration, watchdog: &Watchdog, failure: &mut Op
     std::future::pending().await
 }
 
-struct Watchdog {
-    pid: Pid,
+/// The holder's side of a watchdog process. Dropping it ends the command.
+pub(crate) struct Watchdog {
+    pub(crate) pid: Pid,
     writer: PipeWriter,
-    /// The watchdog opens this end through `/proc`. An inherited descriptor would reach the command too.
+    /// On Linux, the watchdog opens this end through `/proc`. An inherited descriptor reaches the command too.
     _reader: PipeReader,
 }
 
 impl Watchdog {
-    fn start(args: &LockArgs, token: i64, since: Duration) -> io::Result<Self> {
+    /// Starts a watchdog with these `flags`. Its `command` inherits the settings of `prepare`.
+    pub(crate) fn start(
+        flags: &[&str],
+        command: &[OsString],
+        deadlines: Deadlines,
+        prepare: impl FnOnce(&mut Command),
+    ) -> io::Result<(Self, Child)> {
         let (reader, writer) = io::pipe()?;
         rustix::io::ioctl_fionbio(&writer, true)?;
-        let pipe = format!("/proc/{}/fd/{}", std::process::id(), reader.as_raw_fd());
-        // This path still works if an upgrade has replaced the binary during the wait.
-        let child = Command::new("/proc/self/exe")
-            .arg0("millrace")
-            .args(["lock-watchdog", &pipe, "--"])
-            .args(&args.command)
-            .env("MILLRACE_LOCK_TOKEN", token.to_string())
-            .env("MILLRACE_LOCK_FENCE", args.fence(token))
-            .env("MILLRACE_LOCK_TOPIC", &args.topic)
-            .env("MILLRACE_LOCK_PARTITION", args.partition.unwrap_or(0).to_string())
-            .spawn()?;
+        let (pipe, mut process, _inherited) = if millrace_storage::platform::is_linux() {
+            // This path still works if an upgrade has replaced the binary during the wait.
+            let process = Command::new("/proc/self/exe");
+            (format!("/proc/{}/fd/{}", std::process::id(), reader.as_raw_fd()), process, None)
+        } else {
+            rustix::io::ioctl_fionbio(&reader, true)?;
+            let copy = rustix::io::dup(&reader)?;
+            (format!("/dev/fd/{}", copy.as_raw_fd()), Command::new(std::env::current_exe()?), Some(copy))
+        };
+        prepare(process.arg0("millrace").args(["lock-watchdog", &pipe]).args(flags).arg("--").args(command));
+        let child = process.spawn()?;
         let watchdog = Self { pid: Pid::from_child(&child), writer, _reader: reader };
-        watchdog.send(Message::Renewed(Deadlines::of(since, args.ttl())));
-        Ok(watchdog)
+        watchdog.send(Message::Renewed(deadlines));
+        Ok((watchdog, child))
     }
 
     /// A full pipe drops the whole line. The watchdog then keeps its earlier deadlines.
-    fn send(&self, message: Message) {
+    pub(crate) fn send(&self, message: Message) {
         let _full = (&self.writer).write(format!("{}\n", json!(message)).as_bytes());
     }
 }

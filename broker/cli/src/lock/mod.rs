@@ -1,6 +1,6 @@
 //! `millrace lock`: runs a command under a lock, or performs one step on a lock.
 
-mod hold;
+pub(super) mod hold;
 pub(super) mod processes;
 mod steps;
 pub(super) mod watchdog;

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 
 /// The time since the machine's start, in steps of 10 ms. Unlike the monotonic clock, it includes suspensions. Other
 /// systems have only the wall clock for that.
-pub(super) fn uptime() -> io::Result<Duration> {
+pub(crate) fn uptime() -> io::Result<Duration> {
     if !platform::is_linux() {
         return Ok(Duration::from_millis(crate::clock::now().unsigned_abs()));
     }

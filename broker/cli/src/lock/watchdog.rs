@@ -2,7 +2,8 @@
 //!
 //! The holder reports each renewal through a pipe. So the command also ends if the holder is killed or stopped. The
 //! command stays in the holder's process group, where it can use the terminal. The watchdog leaves that session, so that
-//! Ctrl-Z and signals to the group do not reach it.
+//! Ctrl-Z and signals to the group do not reach it. For `millrace queue work`, the watchdog and the command share a
+//! process group of their own instead.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use millrace_server::signals::Signals;
-use rustix::process::{Pid, Signal, kill_process, setsid};
+use rustix::process::{Pid, Signal, getpid, kill_process, kill_process_group, setsid};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::unix::pipe;
@@ -32,6 +33,9 @@ pub(super) const TICK: Duration = Duration::from_millis(20);
 pub struct WatchdogArgs {
     /// The pipe with the holder's messages.
     pipe: PathBuf,
+    /// The command runs a job. The exit codes 126 and 127 then mean only that it could not be started.
+    #[arg(long)]
+    job: bool,
     /// The command and its arguments.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -39,7 +43,7 @@ pub struct WatchdogArgs {
 
 /// A line of JSON from the holder. The first one is `Renewed`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) enum Message {
+pub(crate) enum Message {
     Renewed(Deadlines),
     /// The command gets the signal with this number.
     Signal(i32),
@@ -49,14 +53,14 @@ pub(super) enum Message {
 
 /// The uptimes at which the command gets SIGTERM and SIGKILL.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Deadlines {
+pub(crate) struct Deadlines {
     terminate: Duration,
     kill: Duration,
 }
 
 impl Deadlines {
     /// For a lease that began no earlier than `since`. Its last tenth is left for scheduling and the drift of clocks.
-    pub(super) fn of(since: Duration, ttl: Duration) -> Self {
+    pub(crate) fn of(since: Duration, ttl: Duration) -> Self {
         Self { terminate: since + ttl * 7 / 10, kill: since + ttl * 9 / 10 }
     }
 }
@@ -69,10 +73,17 @@ pub(crate) fn run(args: &WatchdogArgs) -> CliResult {
     run_to_end(async {
         // A supervisor signals all processes of a service, and this one must outlive the command.
         let _ignored = (Signals::listen()?, signal(SignalKind::user_defined1())?, signal(SignalKind::user_defined2())?);
-        let descendants = Descendants::adopt()?;
-        let status = Watchdog::start(args).await?.watch(&descendants).await.inspect_err(|_| {
-            descendants.signal(Signal::KILL);
-        })?;
+        let descendants = if args.job { Descendants::adopt().ok() } else { Some(Descendants::adopt()?) };
+        let signal_all = |signal: Signal| match &descendants {
+            Some(descendants) => _ = descendants.signal(signal),
+            // Only Linux finds the processes that have left the group.
+            None => _ = kill_process_group(getpid(), signal),
+        };
+        let watched = Watchdog::start(args).await?.watch(signal_all, args.job).await;
+        let status = watched.inspect_err(|_| signal_all(Signal::KILL))?;
+        if args.job && matches!(exit_code(status), EXIT_CANNOT_RUN | EXIT_NO_COMMAND) {
+            return Err(CliError::new(format!("the command has ended with {status}")));
+        }
         // An error with the code of a signal would end this process by that signal, which the holder takes for a crash.
         std::process::exit(exit_code(status).into())
     })
@@ -102,8 +113,11 @@ impl Watchdog {
     }
 
     /// Prints nothing while the command runs, because a write to standard error can block.
-    async fn watch(mut self, descendants: &Descendants) -> Result<ExitStatus, CliError> {
-        setsid().map_err(io::Error::from)?;
+    async fn watch(mut self, signal_all: impl Fn(Signal), is_job: bool) -> Result<ExitStatus, CliError> {
+        if !is_job {
+            setsid().map_err(io::Error::from)?;
+        }
+        let orphaned = if is_job { "its worker has ended" } else { "`millrace lock` was killed" };
         let mut children = signal(SignalKind::child())?;
         let (mut status, mut cause, mut is_ending, mut has_holder) = (None, None, false, true);
         while reap(self.command, &mut status) {
@@ -113,13 +127,13 @@ impl Watchdog {
             }
             if now >= kill {
                 is_ending = true;
-                descendants.signal(Signal::KILL);
+                signal_all(Signal::KILL);
             } else if !is_ending && (cause.is_some() || status.is_some()) {
                 is_ending = true;
                 self.deadlines.kill = kill.min(now + kill.saturating_sub(terminate));
-                descendants.signal(Signal::TERM);
+                signal_all(Signal::TERM);
                 // A stopped process handles no SIGTERM.
-                descendants.signal(Signal::CONT);
+                signal_all(Signal::CONT);
             }
             let message = tokio::select! {
                 line = self.messages.next_line(), if has_holder => parse(line),
@@ -133,7 +147,7 @@ impl Watchdog {
                 }
                 Some(Message::Renewed(_) | Message::Signal(_)) => {}
                 Some(Message::Lost) => (self.deadlines.kill, cause) = (now, cause.or(Some("the lock was lost"))),
-                None => (has_holder, cause) = (false, cause.or(Some("`millrace lock` was killed"))),
+                None => (has_holder, cause) = (false, cause.or(Some(orphaned))),
             }
         }
         match cause {

@@ -65,6 +65,7 @@ impl LineFormat {
                 .map(Some)
                 .map_err(|reason| format!("{reason} in {}{}", shortened(text), json_advice(text)));
         }
+        self.encoders.drop_schema_headers(&mut record.headers);
         let Some(separator) = &self.separator else {
             record.value = self.part(Part::Value, line.slice_ref(text)).map_err(|why| why + json_advice(text))?;
             return Ok(Some(record));

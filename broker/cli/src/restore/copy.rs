@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use millrace_backup::Backup;
 use millrace_backup::restore::{OBJECT_MEBIBYTES, ParallelFor, Plan, Step, scratch_folder};
+use millrace_backup::{Backup, SavedGroup};
 use millrace_tier::restore::Archive;
 use millrace_tier::{Failure, Outcome, Request, Response, StoreError};
 
@@ -48,6 +48,19 @@ pub(super) fn hand_over(backup: &Backup, target: &Target) -> Result<String, CliE
     let Backup { settings, acls, quotas, users, credentials, .. } = backup.clone();
     let bytes = Backup { settings, acls, quotas, users, credentials, ..Backup::default() }.encode();
     put(target, &path, &bytes.map_err(std::io::Error::from)?).map(|()| path)
+}
+
+/// Restores a share group. One with very many unfinished jobs goes through the cluster's store.
+pub(super) fn share_group(id: &str, saved: &SavedGroup, target: &Target) -> Result<(), CliError> {
+    let (mut group, mut backup) = (saved.clone(), None);
+    if saved.offsets.iter().map(|(topic, .., state)| topic.len() + state.len() + 40).sum::<usize>() > PART_BYTES {
+        let path = format!("{}group-{:x}", scratch_folder(&target.cluster_id()?), millrace_server::random::seed());
+        let bytes =
+            Backup { groups: [(id.to_owned(), std::mem::take(&mut group))].into(), ..Backup::default() }.encode();
+        put(target, &path, &bytes.map_err(std::io::Error::from)?)?;
+        backup = Some(path);
+    }
+    target.take(&Step::ShareGroup { id: id.to_owned(), group, backup }).map(drop)
 }
 
 fn put(target: &Target, path: &str, bytes: &[u8]) -> Result<(), CliError> {

@@ -93,6 +93,8 @@ impl Report {
                 places.join(", ")
             ));
         }
+        let lacking = groups.iter().filter(|(_, group)| group.lacks_deliveries()).map(|(id, _)| id.clone());
+        report.notes.extend(crate::backup::without_deliveries(&lacking.collect::<Vec<_>>()));
         if scope.is_whole {
             report.note_cluster(plan, scope.has_users);
         }

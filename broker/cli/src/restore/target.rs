@@ -99,7 +99,7 @@ impl Target {
     /// Commits the `saved` offsets where the group has none, so that a second run does not move it back.
     pub(super) fn commit(&self, group: &str, saved: &SavedGroup) -> Result<(), CliError> {
         if saved.is_share {
-            return self.take(&Step::ShareGroup { id: group.to_owned(), group: saved.clone() }).map(drop);
+            return super::copy::share_group(group, saved, self);
         }
         let commit = |(topic, partition, offset, text): &(String, i32, i64, String)| {
             (

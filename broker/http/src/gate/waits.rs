@@ -55,6 +55,11 @@ pub(super) fn is_proxy(request: &HttpRequest) -> bool {
     request.method() == Method::POST && request.match_info().as_str().starts_with("/topics/")
 }
 
+/// Whether a request that is interrupted has changed nothing. A take gives its jobs back then.
+fn is_read(request: &HttpRequest) -> bool {
+    request.method() == Method::GET || route::matches("/api/v1/queues/{id}/take", request.match_info().as_str())
+}
+
 /// The checks that a request has passed.
 pub(super) struct Permit<'a> {
     caller: &'a Caller,
@@ -127,7 +132,7 @@ impl<'a> Permit<'a> {
             }
         }
         let (caller, routed) = (self.caller, Rc::new(OnceCell::<HttpRequest>::new()));
-        if self.writes_records || request.method() == Method::GET {
+        if self.writes_records || is_read(request.request()) {
             request.extensions_mut().insert(Routed(Rc::downgrade(&routed)));
         }
         // The first step after a check is always made, so constant changes of the metadata starve no handler.
@@ -159,6 +164,6 @@ impl<'a> Permit<'a> {
 fn interrupted(request: &HttpRequest, refusal: ApiError) -> ServiceResponse {
     let is_acquire = route::matches("/api/v1/topics/{name}/locks/{key}", request.match_info().as_str())
         && !request.query_string().contains("token=");
-    let error = if request.method() == Method::GET || is_acquire { refusal } else { ApiError(unknown(&refusal)) };
+    let error = if is_read(request) || is_acquire { refusal } else { ApiError(unknown(&refusal)) };
     ServiceResponse::new(request.clone(), error.error_response())
 }

@@ -31,7 +31,7 @@ impl BodySender {
     }
 
     /// Returns a response with `answer`, and keeps `place` until the client has read it.
-    pub(super) fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
+    pub(crate) fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
         HttpResponse::Ok().content_type(ContentType::json()).body(Self::holding(answer.into(), place))
     }
 

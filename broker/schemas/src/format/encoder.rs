@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::datum::Datum;
 use super::error::SchemaError;
+use super::json_text::is_json;
 use super::schema::{Model, Schema};
 use super::{avro, json, protobuf};
 
@@ -12,6 +13,7 @@ pub struct Encoder {
     /// The bytes before each payload.
     prefix: Vec<u8>,
     writer: Writer,
+    is_avro_json: bool,
     /// Keeps the schema in its library's count.
     _schema: Arc<Schema>,
 }
@@ -40,14 +42,21 @@ impl Encoder {
             Model::Avro(model) => Writer::Avro(Arc::clone(model)),
             Model::Json(document) => Writer::Json(json::Validator::new(schema.link(document)?)),
         };
-        Ok(Self { prefix, writer, _schema: schema })
+        Ok(Self { prefix, writer, is_avro_json: false, _schema: schema })
+    }
+
+    /// With `true`, Avro's `bytes` and `fixed` have one character for each byte, as in Avro's own JSON encoding.
+    /// The input cannot tell, since a word such as "test" is also base64.
+    #[must_use]
+    pub fn with_avro_json(self, is_avro_json: bool) -> Self {
+        Self { is_avro_json, ..self }
     }
 
     /// Encodes a JSON value.
     pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, SchemaError> {
         let (datum, mut bytes) = (Datum::parse(json)?, self.prefix.clone());
         match &self.writer {
-            Writer::Avro(model) => avro::encode(model, &datum, &mut bytes)?,
+            Writer::Avro(model) => avro::encode(model, &datum, self.is_avro_json, &mut bytes)?,
             Writer::Protobuf(file, message) => protobuf::encode(file, *message, &datum, &mut bytes)?,
             Writer::Json(validator) => {
                 validator.check(json)?;
@@ -57,12 +66,26 @@ impl Encoder {
         Ok(bytes)
     }
 
+    /// Encodes a member of a JSON document: the value itself, or a string with the value's text.
+    pub fn encode_member(&self, json: &str) -> Result<Vec<u8>, SchemaError> {
+        match serde_json::from_str::<String>(json) {
+            Ok(text) if self.expects_json(&text) => self.encode(text.as_bytes()),
+            Ok(text) if is_json(&text) => self.encode(json.as_bytes()).or_else(|_| self.encode(text.as_bytes())),
+            _ => self.encode(json.as_bytes()),
+        }
+    }
+
+    fn expects_json(&self, text: &str) -> bool {
+        matches!(&self.writer, Writer::Json(validator) if validator.expects_json(text))
+    }
+
     /// Encodes text as a person types it: JSON, or else a string without its quotes.
     pub fn encode_text(&self, text: &[u8]) -> Result<Vec<u8>, SchemaError> {
         self.encode(text).or_else(|error| {
             // A number that the schema refuses is a word only where no number fits, as in the key of a string.
             let has_other_type = matches!(&error, SchemaError::Field { cause, .. } if cause.starts_with("expected"));
             let is_word = |text: &&str| match Datum::parse(text.as_bytes()) {
+                _ if self.expects_json(text) => false,
                 Ok(Datum::Number(_) | Datum::Boolean(_)) => has_other_type && self.encode(b"1").is_err(),
                 Ok(_) => false,
                 Err(_) => !text.contains(['{', '}', '[', ']', '"']),

@@ -41,6 +41,10 @@ pub(super) fn decode(payload: &[u8]) -> Result<String, SchemaError> {
     Ok(json.get().to_owned())
 }
 
+pub(super) fn is_json(text: &str) -> bool {
+    serde_json::from_str::<&RawValue>(text).is_ok()
+}
+
 /// Returns an upper bound of the values in JSON text, without allocating.
 ///
 /// A value of 5 bytes can take 700 as part of a [`Value`], so a limit on the text's size does not bound that tree well.

@@ -14,7 +14,9 @@ use super::contract;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Id, Mode, SchemaKey, Selector, VersionKey, fnv, tree_size};
 use super::names::{GLOBAL, is_within, qualify, split};
-use super::record::{self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid};
+use super::record::{
+    self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid, WordValue,
+};
 use super::request::DeletedFilter;
 use super::settings::Settings;
 use crate::format::{Identity, Schema, json_values};
@@ -27,6 +29,12 @@ const RETIRED_BYTES: usize = 128;
 
 /// The words of [`Catalog::blocked`]: a million bits in 128 KiB.
 const BLOCKED_WORDS: usize = 1 << 14;
+
+/// The most ids in [`Catalog::foldable`]. One change displaces fewer, and the next replay finds any others.
+const FOLDABLE_MAX: usize = 4_000;
+
+/// The most ids that one batch folds. Their records stay below the size of a change.
+const FOLDED_MAX: usize = 1_000;
 
 /// The default of the memory for schemas.
 pub(super) const BYTES_MAX: usize = 256 << 20;
@@ -80,6 +88,8 @@ pub(super) struct Catalog {
     retired_bytes: usize,
     /// A bit for each retired id whose digest was dropped. Ids can share a bit, which can only refuse an import.
     blocked: Vec<u64>,
+    /// Ids in `blocked` whose own records are still in the log.
+    foldable: BTreeSet<SchemaKey>,
     /// The retired ids that have no record of their own yet, because another registry deleted them or the log lost them.
     pub(super) unrecorded: BTreeSet<SchemaKey>,
     /// The bytes under which the log has each key. Compaction compares bytes, and writers differ in field order.
@@ -125,10 +135,19 @@ impl Catalog {
                 });
                 all.collect::<Vec<VersionKey>>().iter().for_each(|version_key| self.remove_version(version_key));
             }
-            Key::Noop { retired: Some(id), context } => {
+            Key::Noop { retired: Some(id), context, .. } => {
                 let retired = SchemaKey { id: *id, context: context.clone() };
-                self.retire(&retired, decode::<RetiredValue>(value)??.digest);
+                match decode::<RetiredValue>(value)? {
+                    Some(value) => self.retire(&retired, value.digest),
+                    None => self.drop_digest(&retired),
+                }
+                self.foldable.remove(&retired);
                 self.unrecorded.remove(&retired);
+                return Some(());
+            }
+            Key::Noop { word: Some(word), .. } => {
+                self.blocked.resize(BLOCKED_WORDS, 0);
+                *self.blocked.get_mut(*word)? |= decode::<WordValue>(value)??.bits;
                 return Some(());
             }
             Key::Noop { retired: None, .. } | Key::Context => return Some(()),
@@ -215,20 +234,43 @@ impl Catalog {
         if self.retired_bytes <= most {
             return;
         }
-        self.blocked.resize(BLOCKED_WORDS, 0);
-        let mut dropped = Vec::new();
+        let (mut dropped, mut left) = (Vec::new(), self.retired_bytes);
         for key in self.retired.keys().take(self.retired.len() - 1).filter(|key| !self.unrecorded.contains(*key)) {
-            let (size, (word, bit)) = (RETIRED_BYTES + key.context.len(), blocked_bit(key));
-            (self.bytes, self.retired_bytes) = (self.bytes - size, self.retired_bytes - size);
-            self.blocked[word] |= bit;
+            left -= RETIRED_BYTES + key.context.len();
             dropped.push(key.clone());
-            if self.retired_bytes <= most {
+            if left <= most {
                 break;
             }
         }
         for key in dropped {
-            self.retired.remove(&key);
+            self.drop_digest(&key);
+            if self.foldable.len() < FOLDABLE_MAX {
+                self.foldable.insert(key);
+            }
         }
+    }
+
+    fn drop_digest(&mut self, key: &SchemaKey) {
+        let (size, (word, bit)) = (RETIRED_BYTES + key.context.len(), blocked_bit(key));
+        self.blocked.resize(BLOCKED_WORDS, 0);
+        self.blocked[word] |= bit;
+        if self.retired.remove(key).is_some() {
+            (self.bytes, self.retired_bytes) = (self.bytes - size, self.retired_bytes - size);
+        }
+    }
+
+    /// Returns the words of some ids without a digest, and then the tombstones of those ids' own records.
+    pub(super) fn fold_retired(&self) -> Vec<Record> {
+        // New ids follow the highest one that has a record, so that record must stay.
+        let highest = self.retired.keys().rfind(|key| !self.unrecorded.contains(*key));
+        let keys = || self.foldable.iter().take(FOLDED_MAX).filter(move |key| Some(*key) < highest);
+        let words: BTreeSet<usize> = keys().map(|key| blocked_bit(key).0).collect();
+        let put = |word: usize| {
+            let key = Key::Noop { retired: None, context: String::new(), word: Some(word) };
+            self.put(&key, &WordValue { bits: self.blocked[word] })
+        };
+        let tombstones = keys().map(|key| Record { key: Key::of_retired(key).encode(), value: None });
+        words.into_iter().map(put).chain(tombstones).collect()
     }
 
     /// Whether the unused id `key` is known to have named no other schema than that with `digest`.

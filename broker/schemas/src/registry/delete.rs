@@ -112,7 +112,7 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
 
 /// Returns the record that keeps an id from naming another schema.
 pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64) -> Record {
-    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &RetiredValue { digest })
+    catalog.put(&Key::of_retired(key), &RetiredValue { digest })
 }
 
 fn remove_settings(catalog: &Catalog, subject: &str) -> Vec<Record> {

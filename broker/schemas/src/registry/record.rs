@@ -7,7 +7,7 @@ use millrace_types::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::model::{Definition, Id, Mode};
+use super::model::{Definition, Id, Mode, SchemaKey};
 
 /// A place in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +59,9 @@ pub(super) enum Key {
         retired: Option<Id>,
         #[serde(default, skip_serializing_if = "String::is_empty")]
         context: String,
+        /// Without an id: the index of 64 bits in the table of the retired ids that have no record any more.
+        #[serde(rename = "retiredWord", skip_serializing_if = "Option::is_none")]
+        word: Option<usize>,
     },
     /// The subjects tell which contexts exist.
     Context,
@@ -67,6 +70,10 @@ pub(super) enum Key {
 }
 
 impl Key {
+    pub(super) fn of_retired(key: &SchemaKey) -> Self {
+        Self::Noop { retired: Some(key.id), context: key.context.clone(), word: None }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         #[derive(Serialize)]
         struct Versioned<'a> {
@@ -130,6 +137,12 @@ pub(super) struct DeleteSubjectValue {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RetiredValue {
     pub(super) digest: u64,
+}
+
+/// A word of the table of retired ids.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct WordValue {
+    pub(super) bits: u64,
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {

@@ -1,17 +1,18 @@
 //! The schemas of records: finds the one that a record names, chooses one for new records, and validates that choice.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_types::schema::{Part, SchemaId, SchemaUse, Strategy};
 
 use super::asking::Asking;
-use super::catalog::{StoredSchema, no_schema};
+use super::catalog::{Catalog, StoredSchema, no_schema};
 use super::error::{Code, RegistryError};
 use super::model::{Id, Selector};
 use super::names::{self, split};
 use super::request::{DeletedFilter, SchemaSelector};
-use super::{contract, read};
-use crate::format::{Encoder, Schema};
+use super::{contract, read, topic_of};
+use crate::format::{Encoder, Format, Schema, SchemaError};
 
 /// The schema for new keys or values. The default is the latest version of the topic's subject.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,6 +25,97 @@ pub struct Choice {
     pub id: Option<Id>,
     /// The message of a Protobuf schema, if it is not the first one.
     pub message: Option<String>,
+    /// The strategy that the topic has set.
+    pub strategy: Option<Strategy>,
+    /// See [`Encoder::with_avro_json`].
+    pub is_avro_json: bool,
+}
+
+impl Choice {
+    /// Whether the topic's strategy decides the subject.
+    #[must_use]
+    pub const fn follows_topic(&self) -> bool {
+        self.id.is_none() && self.subject.is_none()
+    }
+
+    /// Returns the chosen subject. `readable` lists those that have a version, and that the user may read.
+    ///
+    /// # Errors
+    /// The topic names subjects after records, and not exactly one of them fits.
+    pub fn subject_among<'a>(
+        &self,
+        topic: &str,
+        part: Part,
+        readable: impl Iterator<Item = &'a str>,
+    ) -> Result<String, RegistryError> {
+        let plain = part.subject(topic);
+        let Some(strategy) = self.strategy.filter(|it| *it != Strategy::Topic && self.follows_topic()) else {
+            return Ok(self.subject.clone().unwrap_or(plain));
+        };
+        let suffix = self.message.as_ref().map(|name| format!(".{}", name.trim_start_matches('.')));
+        let fits = |record: &str| match &suffix {
+            // The subject may be that of a topic with a longer name.
+            _ if record.contains('-') => false,
+            Some(suffix) => format!(".{record}").ends_with(suffix.as_str()),
+            // Nothing ties the subjects of the other strategy to a topic.
+            None => strategy == Strategy::TopicRecord,
+        };
+        let all: BTreeSet<&str> = readable.map(|subject| split(subject).1).collect();
+        let fitting = all.iter().copied().filter(|name| record_of(name, topic, strategy).is_some_and(fits));
+        let some: Vec<&str> = fitting.take(12).collect();
+        match some[..] {
+            [only] => Ok(only.to_owned()),
+            // Its schema passes the validation if it is also registered under the name of its record.
+            _ if all.contains(plain.as_str()) => Ok(plain),
+            _ => Code::SubjectNotFound.refuse(format!(
+                "The topic has confluent.{}.subject.name.strategy={}, so name the subject of the record{}{}.",
+                part.name(),
+                Strategy::NAMES[strategy as usize].rsplit('.').next().unwrap_or_default(),
+                if some.is_empty() { "" } else { ": " },
+                some.join(" or ")
+            )),
+        }
+    }
+
+    /// Returns the encoder for the schema `id`. A subject that the strategy has found also names the message.
+    ///
+    /// # Errors
+    /// The schema has no such message.
+    pub fn encoder(&self, schema: Arc<Schema>, id: Id, subject: &str) -> Result<Encoder, SchemaError> {
+        let names_message = self.follows_topic() && topic_of(subject).is_none() && schema.format() == Format::Protobuf;
+        let implied = subject.rsplit('-').next().filter(|name| names_message && schema.record_names().contains(name));
+        Ok(Encoder::new(schema, id, self.message.as_deref().or(implied))?.with_avro_json(self.is_avro_json))
+    }
+}
+
+/// The name of the record, if `strategy` can have derived `subject` from one.
+fn record_of<'a>(subject: &'a str, topic: &str, strategy: Strategy) -> Option<&'a str> {
+    let name = Some(split(subject).1).filter(|_| topic_of(subject).is_none())?;
+    match strategy {
+        Strategy::Topic => None,
+        Strategy::Record => Some(name),
+        Strategy::TopicRecord => name.strip_prefix(topic)?.strip_prefix('-'),
+    }
+}
+
+/// The subjects with a version that is not deleted.
+fn live_subjects(catalog: &Catalog) -> impl Iterator<Item = &str> {
+    let live = catalog.subjects.iter().filter(|(_, versions)| versions.values().any(|one| !one.is_deleted));
+    live.map(|(name, _)| name.as_str())
+}
+
+/// Whether [`objection`] is sure to refuse every schema.
+pub(super) fn lacks_subject(cx: &Asking<'_>, topic: &str, part: Part, strategy: Strategy) -> bool {
+    if strategy == Strategy::Topic {
+        let own = cx.unalias(&part.subject(topic));
+        if cx.catalog.subjects.contains_key(&own) {
+            return cx.catalog.versions(&own, DeletedFilter::Without).is_empty();
+        }
+        return !live_subjects(cx.catalog).any(|name| split(name).1 == own);
+    }
+    let aliases = cx.catalog.settings.iter().filter(|(_, all)| all.contains_key("alias"));
+    let mut all = live_subjects(cx.catalog).chain(aliases.filter_map(|(name, _)| name.as_deref()));
+    !all.any(|name| record_of(name, topic, strategy).is_some())
 }
 
 /// Whether a version of `stored` is in a subject that meets `is_meant`, in whichever context.
@@ -73,7 +165,8 @@ pub(super) fn lend(cx: &Asking<'_>, wanted: &SchemaSelector) -> Result<(Id, Arc<
 }
 
 pub(super) fn encoder(cx: &Asking<'_>, topic: &str, part: Part, choice: &Choice) -> Result<Encoder, RegistryError> {
-    let subject = names::subject(&choice.subject.clone().unwrap_or_else(|| part.subject(topic)))?;
+    let readable = live_subjects(cx.catalog).filter(|name| cx.may_read(name));
+    let subject = names::subject(&choice.subject_among(topic, part, readable)?)?;
     let stored = match (choice.id, choice.version) {
         (Some(id), None) if choice.subject.is_none() => {
             find(cx, &SchemaSelector::InRecord(SchemaId::Number(id), topic.to_owned(), part))?
@@ -85,7 +178,7 @@ pub(super) fn encoder(cx: &Asking<'_>, topic: &str, part: Part, choice: &Choice)
         }
     };
     contract::require_no_write_rules(stored.definition.rule_set.as_ref())?;
-    Ok(Encoder::new(cx.parser()?.lend(cx.catalog, stored)?, stored.key.id, choice.message.as_deref())?)
+    Ok(choice.encoder(cx.parser()?.lend(cx.catalog, stored)?, stored.key.id, &subject)?)
 }
 
 /// Returns the reason why a topic with validation refuses a schema, if it does.
@@ -101,7 +194,7 @@ pub(super) fn objection(
             let schema = cx.parser()?.get(cx.catalog, stored);
             schema.iter().flat_map(|schema| schema.record_names()).map(|name| format!("{prefix}{name}")).collect()
         };
-        let subjects: std::collections::BTreeSet<String> = subjects.iter().map(|subject| cx.unalias(subject)).collect();
+        let subjects: BTreeSet<String> = subjects.iter().map(|subject| cx.unalias(subject)).collect();
         // Another context must not be a way around the compatibility and the mode of the default one's subject.
         let stands_in = |name: &str| subjects.contains(name) && !cx.catalog.subjects.contains_key(name);
         let mut version_keys = cx.catalog.version_keys(&stored.key, DeletedFilter::Without);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use millrace_types::schema::{Part, SchemaUse};
+use millrace_types::schema::{Part, SchemaUse, Strategy};
 use millrace_types::{LeaderEpoch, Offset, SKIPPED_EPOCHS, generation_of};
 use serde_json::Value;
 
@@ -122,6 +122,12 @@ impl View {
         records::objection(&self.asking(&|_, _| true), used)
     }
 
+    /// Whether a topic that validates `part` has no subject with a version, and so refuses every schema.
+    #[must_use]
+    pub fn lacks_subject(&self, topic: &str, part: Part, strategy: Strategy) -> bool {
+        records::lacks_subject(&self.asking(&|_, _| true), topic, part, strategy)
+    }
+
     /// Names some of the things that are not served, beginning at `from`, which is 0 at first. Also returns the next
     /// value of `from`, unless all is checked.
     ///
@@ -167,6 +173,13 @@ impl View {
             answer: Value::Null,
             growth: None,
         })
+    }
+
+    /// Plans to replace the records of old retired ids by their bits, if that is due. This bounds the compacted log.
+    #[must_use]
+    pub fn plan_fold(&self) -> Option<Plan> {
+        let records = Some(self.catalog.fold_retired()).filter(|records| !records.is_empty())?;
+        Some(Plan { records, at: self.position.offset, answer: Value::Null, growth: None })
     }
 
     /// Plans a change. The state stays as it is until the records are replayed.

@@ -162,7 +162,7 @@ struct Client {
 
 impl Client {
     /// Closes the connection if it has exceeded the idle timeout, unless the client is waiting for a response, or for
-    /// the end of a mute.
+    /// the end of a mute, or runs jobs of a queue.
     fn sweep(&mut self, core: &Connection) {
         let presence = core.is_muted().then(|| self.socket.presence());
         if self.end == CloseState::Open && presence == Some(IdleClientState::Left) {
@@ -172,8 +172,9 @@ impl Client {
         let is_held_back = presence == Some(IdleClientState::Connected)
             || self.user_bytes.parked().is_some()
             || self.socket.waits_for_memory();
-        let waits_for_broker = (!core.is_idle() || is_held_back) && self.socket.is_drained();
-        self.silent_for = if moved > 0 || waits_for_broker { 0 } else { self.silent_for + 1 };
+        let runs_jobs = self.end == CloseState::Open && core.runs_jobs(self.local.shared.clock.instant());
+        let may_be_silent = (!core.is_idle() || is_held_back || runs_jobs) && self.socket.is_drained();
+        self.silent_for = if moved > 0 || may_be_silent { 0 } else { self.silent_for + 1 };
         if self.end == CloseState::Open && self.local.connections.is_too_silent(self.silent_for) {
             tracing::debug!(connection = self.id.0, "closed a connection that was idle for connections.max.idle.ms");
             self.local.shared.meters.connections_idle.increment(1);

@@ -8,6 +8,22 @@ use super::gauge_value;
 super::rows! {
     DEAD_LETTERS = "millrace_dead_letters_total", Counter, Count, "",
         "Dead letters that the share groups of this broker's coordinators have written.";
+    QUEUE_DEAD = "millrace_queue_dead_jobs", Gauge, Count, "queue",
+        "Dead jobs of a queue that were neither sent again nor discarded. Absent while unknown.";
+    QUEUE_DELAYED = "millrace_queue_delayed_jobs", Gauge, Count, "queue",
+        "Jobs of a queue that are not due.";
+    QUEUE_LOST = "millrace_queue_lost_jobs", Gauge, Count, "queue",
+        "Offsets that have left the log before a queue had finished them.";
+    QUEUE_OLDEST_DUE = "millrace_queue_oldest_due_seconds", Gauge, Seconds, "queue",
+        "Age of a queue's oldest waiting job, by its timestamp; 0 if there is none. Absent while unknown.";
+    QUEUE_RETRYING = "millrace_queue_retrying_jobs", Gauge, Count, "queue",
+        "Jobs of a queue that are in their back-off.";
+    QUEUE_RUNNING = "millrace_queue_running_jobs", Gauge, Count, "queue",
+        "Jobs that the workers of a queue hold.";
+    QUEUE_WAITING = "millrace_queue_waiting_jobs", Gauge, Count, "queue",
+        "Due jobs that wait for a worker or their key, for a thousand queues of this broker. Absent while unknown.";
+    QUEUE_WORKERS = "millrace_queue_workers", Gauge, Count, "queue",
+        "Workers of a queue. Absent while unknown.";
     AWAITING_DEAD_LETTER = "millrace_share_records_awaiting_letter", Gauge, Count, "",
         "Records that were given up, and whose dead letters are not written yet.";
     DELAYED = "millrace_share_records_delayed", Gauge, Count, "",

@@ -26,6 +26,9 @@ pub struct PointContents {
     pub groups: Vec<PointGroup>,
     /// The partitions whose newest records the point lacks, each with the cause.
     pub left_out: Vec<String>,
+    /// The share groups of which it has only start offsets, so that finished jobs may run again.
+    #[serde(default)]
+    pub without_deliveries: Vec<String>,
 }
 
 /// A topic in a restore point.
@@ -77,6 +80,12 @@ pub(super) fn left_out(caller: &Caller, point: &Backup) -> Vec<String> {
     lines
 }
 
+/// The visible share groups of which `point` has only start offsets.
+pub(super) fn without_deliveries(caller: &Caller, point: &Backup) -> Vec<String> {
+    let all = point.groups.iter().filter(|(_, group)| group.lacks_deliveries()).map(|(id, _)| id);
+    all.filter(|id| caller.may(Operation::Describe, ResourceType::Group, id)).cloned().collect()
+}
+
 /// Returns the contents of the point with the path or name `given`.
 pub fn show_point(caller: Caller, given: String) -> Reply<'static, PointContents> {
     Box::pin(async move {
@@ -101,6 +110,7 @@ pub fn show_point(caller: Caller, given: String) -> Reply<'static, PointContents
             let topics = names.into_iter().filter(|name| sees(ResourceType::Topic, name)).cloned().collect();
             groups.push(PointGroup { id: id.clone(), share: group.is_share, topics });
         }
-        Ok(PointContents { path, taken_at: point.taken_at, topics, groups, left_out: left_out(&caller, &point) })
+        let (left_out, without_deliveries) = (left_out(&caller, &point), without_deliveries(&caller, &point));
+        Ok(PointContents { path, taken_at: point.taken_at, topics, groups, left_out, without_deliveries })
     })
 }

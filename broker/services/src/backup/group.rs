@@ -13,8 +13,9 @@ use utoipa::ToSchema;
 use super::broker::{Broker, missing, refusal};
 use super::contents::is_same;
 use crate::caller::Caller;
-use crate::error::Reply;
+use crate::error::{Reply, ServiceError};
 use crate::groups::{ResetResult, permit_reset, reset_near};
+use crate::lag::coordinators;
 use crate::time::Time;
 
 /// The request for a group's earlier offsets, with either `point` or `before`.
@@ -55,6 +56,18 @@ fn is_undone(image: &Image, saved: &SavedTopic, point: &str) -> bool {
         None => source.history().last(),
     };
     left.is_none_or(|(_, at)| taken_at(&at) < taken_at(point))
+}
+
+/// Gives a share group the state of its deliveries above the start offsets.
+async fn resume(caller: &Caller, id: &str, offsets: Vec<(String, i32, i64, String)>) -> Result<(), ServiceError> {
+    for (topic, partition, start, state) in offsets {
+        if !state.is_empty() {
+            let request = millrace_ask::deliveries::resume(id, &topic, partition, start, state);
+            let response = caller.ask(coordinators::find(caller, id).await?, &request, 0).await?;
+            ServiceError::check(response.error_code, response.error_message.as_deref())?;
+        }
+    }
+    Ok(())
 }
 
 /// Resets the offsets of a group without members to those of a point, or shows them.
@@ -101,8 +114,11 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
                 )))
             });
         }
-        let offsets = offsets.into_iter().map(|(topic, partition, offset, _)| (topic, partition, offset));
-        let reset = reset_near(caller, id, offsets, group.is_share, order.dry_run).await?;
+        let starts = offsets.iter().map(|(topic, partition, offset, _)| (topic.clone(), *partition, *offset));
+        let reset = reset_near(caller.clone(), id.clone(), starts, group.is_share, order.dry_run).await?;
+        if group.is_share && !order.dry_run {
+            resume(&caller, &id, offsets).await?;
+        }
         Ok(GroupRestore { point: path, skipped, reset })
     })
 }

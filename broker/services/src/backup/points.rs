@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broker::{Broker, refusal};
-use super::contents::left_out;
+use super::contents::{left_out, without_deliveries};
 use crate::caller::{Caller, Question};
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::questions::{from_json, to_json};
@@ -50,6 +50,9 @@ pub struct RestorePoints {
     /// For an order whose point is published: the partitions whose newest records it lacks, each with the cause.
     #[serde(default)]
     pub left_out: Vec<String>,
+    /// For such an order: the share groups of which the point has only start offsets.
+    #[serde(default)]
+    pub without_deliveries: Vec<String>,
 }
 
 /// A restore point.
@@ -169,12 +172,13 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
             }
             paths => (paths.map_err(refusal)?, directory.store().points().problem),
         };
-        let (image, mut lacking) = (directory.image(), Vec::new());
+        let (image, mut answer) = (directory.image(), without_points(&caller));
         let paths = paths.iter().rev().filter(|path| taken_at(path).is_some());
         let mut points: Vec<_> = paths.map(|path| RestorePoint::of(path, &image)).collect();
         let await_until = |until| directory.store().note_points(|status| status.orders.awaited_until = until);
         if let Some(found) = ordered_point(&broker, order.as_ref(), &mut points).await? {
-            lacking = left_out(&caller, &found);
+            answer.left_out = left_out(&caller, &found);
+            answer.without_deliveries = without_deliveries(&caller, &found);
             await_until(Instant::ZERO);
         } else if let Some(PointOrder { since, name }) = order {
             await_until(caller.host.instant().after(ORDER_WAIT));
@@ -187,7 +191,7 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
                 caller.changed(format!("asked for a restore point{named}"));
             }
         }
-        Ok(RestorePoints { now, points, problem, left_out: lacking, ..without_points(&caller) })
+        Ok(RestorePoints { now, points, problem, ..answer })
     })
 }
 
@@ -225,6 +229,7 @@ fn without_points(caller: &Caller) -> RestorePoints {
         without_uploads,
         is_store_local,
         left_out: Vec::new(),
+        without_deliveries: Vec::new(),
     }
 }
 

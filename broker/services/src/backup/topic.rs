@@ -2,16 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use millrace_ask::LATEST;
+use millrace_backup::Error;
 use millrace_backup::undo::{self, Order, Preview, State};
+use millrace_metadata::stakes::{self, Place};
+use millrace_types::TopicPartition;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broker::{Broker, missing, refusal};
-use super::contents::PointRange;
+use super::contents::{PointRange, is_same};
 use crate::caller::Caller;
 use crate::configs::plain;
 use crate::error::{Reply, ServiceError};
+use crate::lag::jobs::counts;
+use crate::offsets::{Partitions, offsets};
 use crate::partitions::metadata;
 use crate::time::Time;
 
@@ -28,7 +34,7 @@ pub struct TopicRestoreOrder {
     pub before: Option<Time>,
     /// Deletes a topic with the new name when the copy is complete.
     pub replace: bool,
-    /// Accepts a point that lacks the newest records of some partitions.
+    /// Accepts a point that lacks the newest records of some partitions, or jobs of the replaced topic.
     pub accept_loss: bool,
     /// Settings that replace those in the point.
     #[serde(deserialize_with = "crate::input::settings")]
@@ -91,6 +97,39 @@ fn may_create(caller: &Caller, name: &str) -> bool {
         || caller.may(Operation::Create, ResourceType::Topic, name)
 }
 
+/// Refuses to replace a topic that may have unfinished or dead jobs which the point lacks (queues Q15).
+async fn check_jobs(caller: &Caller, broker: &Broker, order: &Order) -> Result<(), ServiceError> {
+    let (image, name) = (caller.node.directory.image(), &order.name);
+    let Some(topic) = image.topic(name) else { return Ok(()) };
+    let stakes = stakes::of_deletion(&image, topic, Place::Topic(topic.id));
+    if stakes.is_empty() || matches!(undo::state(&image, name), Some((State::Running, _))) {
+        return Ok(());
+    }
+    let turn = broker.turn().await;
+    let preview = undo::order(broker, &Order { dry_run: true, ..order.clone() }).await.map_err(refusal)?;
+    drop(turn);
+    let is_own =
+        broker.read(&preview.point).await?.topics.iter().any(|it| it.name == order.topic && is_same(topic, it));
+    let wanted = Partitions::from([(name.clone(), (0..topic.partition_count()).collect())]);
+    let ends = offsets(caller, &wanted, LATEST).await;
+    for stake in stakes {
+        let read = counts(caller, &stake.reader()).await.ok().flatten().unwrap_or_default();
+        let loses = |number: &i32| {
+            let at = TopicPartition::new(topic.id, *number);
+            let start = read.iter().find(|it| it.partition == at).map_or(0, |it| it.start);
+            let saved = preview.partitions.get(number.unsigned_abs() as usize).filter(|_| is_own);
+            ends.get(&(name.clone(), *number)).is_none_or(|end| *end > start.max(saved.map_or(0, |it| it.end)))
+        };
+        if let Some(number) = (0..topic.partition_count()).find(loses) {
+            return Err(refusal(Error::Refused(format!(
+                "{name}-{number} may have unfinished or dead jobs of a queue that the point lacks. To force their \
+                 deletion, add --accept-loss"
+            ))));
+        }
+    }
+    Ok(())
+}
+
 /// Orders the restore of `topic`. The route has checked that the user may read it.
 pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) -> Reply<'static, TopicRestore> {
     Box::pin(async move {
@@ -122,6 +161,9 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
             configs,
             dry_run,
         };
+        if replace && !accept_loss {
+            check_jobs(&caller, &broker, &order).await?;
+        }
         let _turn = broker.turn().await;
         let Preview { point, taken_at, partitions, mut groups, expired } =
             undo::order(&broker, &order).await.map_err(refusal)?;

@@ -16,6 +16,7 @@ mod without_leader;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use futures_util::future::join;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,7 @@ use self::findings::Findings;
 use self::gather::{GatheredFacts, gather};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
+use crate::registry;
 
 pub use self::findings::{Health, PartitionExplanation};
 
@@ -63,12 +65,24 @@ pub fn explanation<'a>(caller: &'a Caller, name: &'a str, partition: Option<i32>
             Some(number) if (0..count).contains(&number) => number..number + 1,
             Some(number) => return Err(missing(format!("topic {name} has no partition {number}, only {count}"))),
         };
-        Ok(explain_all(gather(caller, &image, topic, numbers).await))
+        let (facts, obstacle) = join(gather(caller, &image, topic, numbers), registry::obstacle(caller, topic)).await;
+        Ok(explain_all(facts, obstacle))
     })
 }
 
-fn explain_all(GatheredFacts { topic, partitions, notes }: GatheredFacts) -> Explanation {
+/// `obstacle` is a finding about the validation of schemas, with its advice.
+fn explain_all(facts: GatheredFacts, obstacle: Option<(String, String)>) -> Explanation {
+    let GatheredFacts { topic, partitions, notes } = facts;
     let mut partitions: Vec<PartitionExplanation> = partitions.iter().map(|one| explain(&topic, one)).collect();
+    if let Some((finding, advice)) = obstacle {
+        for one in &mut partitions {
+            if one.health < Health::Unwritable {
+                (one.health, one.summary) = (Health::Unwritable, "It waits for a schema.".to_owned());
+            }
+            one.findings.push(finding.clone());
+            one.advice.push(advice.clone());
+        }
+    }
     let mut counts = BTreeMap::new();
     partitions.iter().for_each(|one| *counts.entry(one.health).or_default() += 1);
     partitions.sort_by_key(|one| (Reverse(one.health), one.partition));

@@ -373,7 +373,7 @@ fn of_ten_thousand_partitions_the_worst_are_explained_and_all_are_counted() {
         PartitionFacts { number, ..fixture.partition.clone() }
     };
     let partitions = (0..10_000).map(partition).collect();
-    let found = explain_all(GatheredFacts { topic: healthy.topic.clone(), partitions, notes: Vec::new() });
+    let found = explain_all(GatheredFacts { topic: healthy.topic.clone(), partitions, notes: Vec::new() }, None);
     let first: Vec<i32> = found.partitions.iter().take(3).map(|one| one.partition).collect();
     assert_eq!((first, found.partitions.len(), found.omitted), (vec![9_000, 0, 1], 100, 9_900));
     let counts = serde_json::to_value(&found.counts).expect("JSON");

@@ -51,6 +51,10 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
         findings.advise("Let the topic's owner use less of that pool, or ask the operator to enlarge it.".to_owned());
         findings.wait(Health::Unwritable, &format!("room in the pool `{pool}` of broker {leader}"));
     }
+    if let Some(text) = findings.partition.reports.get(&leader).and_then(|report| report.full_queue.clone()) {
+        findings.say(text);
+        findings.wait(Health::Unwritable, "the workers of a full queue (queue.max.bytes)");
+    }
     if let Some(awaited) = findings.name_faults(leader) {
         let has = |fault| findings.partition.reports.get(&leader).is_some_and(|report| report.faults.contains(&fault));
         let health = match (has(DiskFault::Full) || has(DiskFault::Failed), has(DiskFault::Corrupt)) {

@@ -1,6 +1,6 @@
 //! Describes a group, with its lag at this moment.
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use millrace_metadata::membership::Feature;
@@ -14,6 +14,7 @@ use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
 use crate::history::{self, SLOT_MS};
 use crate::lag::coordinators::read;
+use crate::lag::jobs;
 use crate::lag::positions::{self, Group, Lag, Position};
 
 /// The number of steps between samples over which the speed of a group is measured.
@@ -77,7 +78,7 @@ pub(crate) struct CommittedOffset {
     high_watermark: Option<i64>,
     /// The offset of the first unread record, or the high watermark if there is none.
     next_offset: Option<i64>,
-    /// The offsets from `next_offset` to the high watermark; `null` while these are unknown.
+    /// The offsets from `next_offset` to the high watermark, or a queue's unfinished due jobs; `null` while unknown.
     lag: Option<i64>,
     /// Whether the partition is assigned but has no commit. The lag then counts from the start of the log.
     lag_at_most: bool,
@@ -90,16 +91,21 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
     Box::pin(async move {
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
         let (coordinator, group) = summary::load(&caller, &id).await?.ok_or_else(|| no_group(&id))?;
+        let is_queue = jobs::is_queue(&caller.node.directory.image(), &group);
         let Group { described: group, mut positions } = group;
         let has_consumer_protocol = caller.node.directory.image().membership().supports(Feature::ConsumerProtocol);
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&id)]);
-        let (is_classic, (sampled, _), ()) = join3(
+        let (is_classic, (sampled, _), (), queue) = join4(
             is_classic(has_consumer_protocol, async |version| read(&caller, coordinator, &request, version).await),
             history::groups(&caller, |other| other == id.as_str()),
             positions::measure(&caller, positions.iter_mut().collect()),
+            async { if is_queue { jobs::measure_one(&caller, &id).await.ok() } else { None } },
         )
         .await;
         let (is_classic, now) = (is_classic?, caller.host.now().wall);
+        if let Some(queue) = queue {
+            queue.correct(&mut positions, now);
+        }
         let lag = Lag::total(positions.iter().map(|position| position.lag(now)));
         let trend = sampled.values().next().map(|stats| stats.trend.as_slice()).unwrap_or_default();
         let member = |member: DescribedGroupMember| Member {

@@ -25,6 +25,10 @@ pub fn delete_group(caller: Caller, id: String) -> Reply<'static, ()> {
                 ErrorCode::NonEmptyGroup => {
                     ServiceError::check(result.error_code, Some("the group has members; stop them first"))?
                 }
+                ErrorCode::PolicyViolation => {
+                    let text = "the group is a queue with unfinished jobs; `millrace queue delete --force` deletes it";
+                    ServiceError::check(result.error_code, Some(text))?
+                }
                 _ => ServiceError::check(result.error_code, None)?,
             }
         }

@@ -84,8 +84,9 @@ impl Sampler {
         let (groups, oldest_transaction_seconds, ()) =
             join3(lag::sample::sample(broker), oldest_transaction(broker), copy_totals(broker, slot)).await;
         let groups = groups.inspect_err(|error| tracing::debug!(%error, "the lag of the groups is unknown"));
-        let groups = self.record_groups(groups.unwrap_or_default());
-        let sample = Arc::new(Sample { topics, groups, oldest_transaction_seconds });
+        let (groups, queues) = groups.unwrap_or_default();
+        let groups = self.record_groups(groups);
+        let sample = Arc::new(Sample { topics, groups, queues, oldest_transaction_seconds });
         let _dropped_without_the_lock = self.broker.state::<History>().last.lock().replace((clock.instant(), sample));
         let is_due = clock.instant().since(self.saved) >= SAVE_INTERVAL;
         if self.has_changes && is_due && self.saving.as_mut().is_none_or(|saving| saving.now_or_never().is_some()) {

@@ -10,8 +10,9 @@ use millrace_types::acl::ResourceType;
 use super::state::History;
 use super::table::keep_in_turns;
 use crate::caller::Caller;
+use crate::lag::sample::QueueSample;
 
-/// The most topics, and the most groups, that have series. It bounds the size of a scrape.
+/// The most topics, groups and queues that have series. It bounds the size of a scrape.
 const MAX_SERIES: usize = 1_000;
 
 /// The figures of one broker. Traffic is given as bytes in, records in, bytes out and records out.
@@ -25,6 +26,8 @@ pub struct Scrape {
     pub total: [u64; 4],
     /// The lag of the groups that are furthest behind, in records and in seconds.
     pub lags: Vec<(String, Option<i64>, Option<f64>)>,
+    /// The queues whose jobs have waited longest.
+    pub queues: Vec<QueueSample>,
     /// The age of the oldest incomplete transaction.
     pub oldest_transaction_seconds: Option<f64>,
     /// The ranges of corrupt records that await repair.
@@ -59,6 +62,9 @@ impl Scrape {
         lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
         keep_in_turns(&mut lags, MAX_SERIES, |(id, _)| image.name_owner(ResourceType::Group, id));
         all.lags = lags.iter().map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
+        all.queues = sample.queues.iter().filter(|queue| u8::try_from(queue.id.len()).is_ok()).cloned().collect();
+        all.queues.sort_by_key(|queue| Reverse((queue.oldest_due_seconds.map(|seconds| seconds as u64), queue.dead)));
+        keep_in_turns(&mut all.queues, MAX_SERIES, |queue| image.name_owner(ResourceType::Group, &queue.id));
         Self { oldest_transaction_seconds: sample.oldest_transaction_seconds, ..all }
     }
 }

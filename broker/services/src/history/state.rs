@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tables::Tables;
 use super::traffic::Traffic;
-use crate::lag::sample::GroupLag;
+use crate::lag::sample::{GroupLag, QueueSample};
 use crate::missing::Missing;
 
 /// An older sample is not shown. The sampler is then stuck, as behind a disk that hangs.
@@ -22,6 +22,9 @@ pub(crate) struct Sample {
     pub(super) topics: Vec<TopicSample>,
     /// Each group with its lag in the last samples, oldest first.
     pub(crate) groups: Vec<(GroupLag, Vec<Option<f64>>)>,
+    /// Only this broker's metrics show them.
+    #[serde(skip)]
+    pub(super) queues: Vec<QueueSample>,
     /// The age of the oldest incomplete transaction, or 0; `None` if it is unknown.
     pub(crate) oldest_transaction_seconds: Option<f64>,
 }

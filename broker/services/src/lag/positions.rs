@@ -37,6 +37,8 @@ pub(crate) struct Position {
     pub(crate) member: Option<StrBytes>,
     /// `None` until [`measure`] has an answer of the leader.
     pub(crate) unread: Option<FirstUnread>,
+    /// The lag of a queue, which does not follow from `committed`.
+    pub(crate) jobs: Option<Lag>,
 }
 
 /// The lag in one or more partitions. `None` means unknown.
@@ -82,6 +84,9 @@ impl Lag {
 
 impl Position {
     pub(crate) fn lag(&self, now: Timestamp) -> Lag {
+        if let Some(lag) = self.jobs {
+            return lag;
+        }
         let records = self.unread.map(|unread| unread.high_watermark.saturating_sub(unread.found.next).max(0));
         // Producers that set no timestamp write -1 or 0, which would be an age of decades.
         let written = self.unread.and_then(|unread| unread.found.timestamp).filter(|timestamp| *timestamp > 0);
@@ -123,7 +128,8 @@ fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchR
     let blank = |name: &str, number: i32| {
         let topic = image.topic(name).filter(|topic| topic.assignment(number).is_some())?;
         let (topic, partition) = (Arc::clone(&topic.name), TopicPartition::new(topic.id, number));
-        let position = Position { topic, partition, committed: None, metadata: None, member: None, unread: None };
+        let position =
+            Position { topic, partition, committed: None, metadata: None, member: None, unread: None, jobs: None };
         Some(((Arc::clone(&position.topic), number), position))
     };
     let mut positions = BTreeMap::new();
@@ -167,7 +173,8 @@ mod tests {
         let unread =
             found.map(|(next, timestamp)| FirstUnread { high_watermark: 10, found: Found { next, timestamp } });
         let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
-        Position { topic: "t".into(), partition, committed, metadata: None, member: None, unread }.lag(100_000)
+        Position { topic: "t".into(), partition, committed, metadata: None, member: None, unread, jobs: None }
+            .lag(100_000)
     }
 
     #[test]

@@ -69,7 +69,10 @@ impl UnreadCache {
             known.filter(|(found, at)| found.next <= end && !(is_compacted && now.since(*at) > COMPACTED_VALIDITY));
         let (found, at) = match known {
             Some(known @ (Found { timestamp: Some(_), .. }, _)) => known,
-            _ => (search(log, known.map_or(from, |(found, _)| found.next), end, has_time, remote), now),
+            _ => {
+                let next = known.map_or(from, |(found, _)| found.next);
+                (search(log, next, end, has_time, remote, |header, batch| first_record(header, batch, next)), now)
+            }
         };
         // A record of an open transaction may still be aborted.
         let is_final = found.next < stable || found.timestamp.is_none() && found.next == stable;
@@ -80,8 +83,16 @@ impl UnreadCache {
     }
 }
 
-/// Skips markers and aborted records from `next` on. Ends early at records that are corrupt or not downloaded yet.
-fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> bool, remote: ReadRemote<'_>) -> Found {
+/// Shows `visit` the batches from `next` on, without markers and aborted ones, until it finds something. Ends early at
+/// records that are corrupt or not downloaded yet.
+pub(super) fn search(
+    log: &LogView,
+    mut next: Offset,
+    end: Offset,
+    has_time: impl Fn() -> bool,
+    remote: ReadRemote<'_>,
+    mut visit: impl FnMut(&BatchHeader, &[u8]) -> Option<Found>,
+) -> Found {
     let mut max_bytes = 1;
     while next < end && has_time() {
         let stable = log.last_stable_offset().min(end);
@@ -104,7 +115,7 @@ fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> b
             && let Some((batch, later)) = rest.split_at_checked(header.size())
         {
             if is_delivered(&header, &aborted)
-                && let Some(found) = first_record(&header, batch, next)
+                && let Some(found) = visit(&header, batch)
             {
                 return found;
             }
@@ -156,6 +167,7 @@ mod tests {
     use millrace_types::{Marker, Now, Producer, TopicId, TransactionFlow, TransactionOutcome, VerificationToken};
 
     use super::*;
+    use crate::lag::backlog::{Place, Scans};
 
     const PARTITION: TopicPartition = TopicPartition { topic: TopicId(uuid::Uuid::nil()), partition: 0 };
 
@@ -224,6 +236,26 @@ mod tests {
         assert_eq!(leader.find(1), (5, None));
         leader.write(None, &[30]);
         assert_eq!([leader.find(1), leader.find(3)], [(5, Some(30)); 2]);
+    }
+
+    #[test]
+    fn a_scan_finds_overdue_jobs_behind_delayed_ones_and_reads_each_once() {
+        let (mut leader, mut scans) = (Leader::new(), Scans::default());
+        let mut scan = |leader: &Leader, wall: Timestamp, has_time: bool| {
+            let (view, end, now) = (leader.0.view(), leader.0.log_end(), Now { wall, ..Now::default() });
+            view.set_high_watermark(end);
+            let log = PartitionLog { partition: PARTITION, view: &view, is_compacted: false };
+            let place = Place { next: 1, ..Place::default() };
+            let backlog = scans.advance(now, log, place, end, || has_time, &mut |_, _, _| None).backlog();
+            (backlog.due, backlog.delayed, backlog.oldest)
+        };
+        leader.write(None, &[5, 900, 90, 30]);
+        leader.write(Some(8), &[10]);
+        leader.end(8, TransactionOutcome::Abort);
+        assert_eq!(scan(&leader, 100, true), (2, 1, Some(30)));
+        leader.write(None, &[20, 500]);
+        assert_eq!(scan(&leader, 100, true), (3, 2, Some(20)));
+        assert_eq!(scan(&leader, 500, false), (4, 1, Some(20)));
     }
 
     #[test]

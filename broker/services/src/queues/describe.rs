@@ -1,37 +1,43 @@
 //! Counts the jobs of a queue, and tells why some do not move.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use millrace_ask::{EARLIEST, LATEST, RetryBudget, routed, together};
-use millrace_cluster::calls::RoutedCall;
-use millrace_metadata::config::{DEAD_LETTER_TOPIC, is_queue_key};
+use millrace_ask::{EARLIEST, LATEST, together};
+use millrace_metadata::Topic;
+use millrace_metadata::config::{
+    GROUP_SHARE_RECORD_LOCK_DURATION_MS, SHARE_ISOLATION_LEVEL, SHARE_RECORD_LOCK_DURATION_MS,
+};
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_node::dead_letters::{DeadLetterError, Envelope};
-use millrace_node::group::{DelayCapacity, JobCounts, ShareCall};
+use millrace_node::group::JobCounts;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{ErrorCode, Offset};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::stalls::{self, Facts};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
+use crate::lag::coordinators::TIMEOUT;
+use crate::lag::jobs::{self, PartitionJobs, QueueJobs};
+pub(super) use crate::lag::jobs::{counts, dead_letter_topic_name, redrive_group};
 use crate::offsets::{Partitions, offsets};
 
-/// How long a coordinator has to answer.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a description waits for a leader, as for that of a new topic.
+const ELECTION_TIME: Duration = Duration::from_millis(500);
 /// The most queues that a list or an explanation asks about.
 const MAX_QUEUES: usize = 200;
 
 /// Numbers of jobs.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
 pub struct Jobs {
-    /// Jobs that wait for a worker or for an earlier job of their key, and the offsets that the group has not looked
-    /// at. `null` while a leader does not answer.
+    /// Jobs that are due, and wait for a worker or for an earlier job of their key. Offsets that no broker has looked
+    /// at count as such. `null` while a part is unknown, as without a leader.
     pub waiting: Option<i64>,
-    /// Jobs that the group has seen, and that are not due.
+    /// Jobs that are known not to be due.
     pub delayed: i64,
     /// Jobs that a worker holds.
     pub running: i64,
@@ -40,6 +46,8 @@ pub struct Jobs {
     /// Jobs that were given up, and whose dead letters are not written yet.
     #[serde(rename = "awaiting_letter")]
     pub awaiting_dead_letter: i64,
+    /// The age of the oldest waiting job by its timestamp; 0 if there is none, `null` if it is unknown.
+    pub oldest_due_seconds: Option<f64>,
 }
 
 /// The jobs in one partition.
@@ -66,48 +74,17 @@ pub struct Queue {
     pub jobs: Jobs,
     /// The topic that gets the dead letters; `null` if jobs that are given up are dropped.
     pub dead_letter_topic: Option<String>,
-    /// The dead letters that were neither sent again nor discarded. It includes those of other groups with the same
-    /// topic. `null` without such a topic, or if its offsets are unknown.
+    /// The dead letters that were neither sent again nor discarded. Those of other queues count until the leader has
+    /// read them. `null` without a dead-letter topic, or if its offsets are unknown.
     pub dead: Option<i64>,
+    /// The number of workers; `null` if it is unknown.
+    pub workers: Option<i64>,
     /// The group's own settings, if the user may read them.
     pub configs: BTreeMap<String, String>,
-    /// The partitions that the group has begun to read.
+    /// The partitions of its topics.
     pub partitions: Vec<QueuePartition>,
     /// The reasons why jobs do not move, with their remedies.
     pub problems: Vec<String>,
-}
-
-/// The share group whose start offsets say how far the dead letters of the queue `id` were sent again.
-pub(super) fn redrive_group(id: &str) -> String {
-    format!("{id}.redrive")
-}
-
-pub(super) fn dead_letter_topic_name(image: &Image, id: &str) -> Option<String> {
-    image.group_configs().get(id)?.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()).cloned()
-}
-
-/// Asks the coordinator of `id`. Returns `None` if there is no such share group.
-pub(super) async fn counts(caller: &Caller, id: &str) -> Result<Option<Vec<JobCounts>>, ServiceError> {
-    let image = caller.node.directory.image();
-    if !image.membership().supports(Feature::Queues) {
-        let text = "queues need a finalized upgrade: run `millrace cluster finalize`".to_owned();
-        return Err(ServiceError::new(StatusCode::CONFLICT, "UNSUPPORTED_VERSION", text));
-    }
-    if image.topic(CONSUMER_OFFSETS).is_none() {
-        return Ok(None);
-    }
-    let call = RoutedCall::Share { group: id.into(), body: ShareCall::CountJobs.encode() };
-    let (send, retry_budget) = (&|call| caller.host.call(call), RetryBudget::new(caller, TIMEOUT));
-    match routed(send, retry_budget, call, &[ErrorCode::GroupIdNotFound], |body| JobCounts::decode(&body).ok()).await {
-        Ok(counts) => Ok(Some(counts)),
-        Err(failure) => match failure.into_cause() {
-            ErrorCode::GroupIdNotFound => Ok(None),
-            code => {
-                let text = format!("the coordinator of group {id} does not answer: {}", code.message());
-                Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "COORDINATOR_NOT_AVAILABLE", text))
-            }
-        },
-    }
 }
 
 /// Returns for each of the `wanted` partitions the offsets from its entry in `read` to its end, if these are known.
@@ -141,100 +118,102 @@ pub(super) async fn dead_letters(caller: &Caller, id: &str, name: &str) -> Resul
     (0..count).map(known).collect()
 }
 
-/// The reasons why the jobs of a partition do not move.
-fn problems(name: &str, it: &JobCounts) -> Vec<String> {
-    let place = format!("{name}-{}", it.partition.partition);
-    let dead_letters =
-        it.problem.iter().map(|why| format!("{} jobs of {place} wait for their dead letters. {why}", it.dead));
-    let full = (it.is_full && it.free == 0 && it.running < it.blocked + it.retrying + it.dead).then(|| {
-        format!(
-            "Later jobs of {place} wait, because share.partition.max.record.locks is reached: {} jobs are running, {} \
-             retrying, {} behind their keys, and {} without a letter.",
-            it.running, it.retrying, it.blocked, it.dead
-        )
+/// Reads what the metadata say about a queue.
+pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
+    let image = caller.node.directory.image();
+    let (own, is_finalized) = (image.group_configs().get(id), image.membership().supports(Feature::SlowJobs));
+    let firsts = queue.partitions.iter().filter(|one| one.partition.partition == 0);
+    let (mirrors, topics): (Vec<&Arc<Topic>>, Vec<_>) =
+        firsts.filter_map(|one| image.topic_by_id(one.partition.topic)).partition(|topic| topic.is_mirror());
+    let unbound = topics.iter().find(|topic| !super::bind::is_bound(topic, id));
+    let letter_refusal = topics.iter().find_map(|topic| match Envelope::new(&image, id.into(), topic, 0) {
+        Err(DeadLetterError::Refused(why)) => Some(why),
+        _ => None,
     });
-    let crowded = match it.room {
-        DelayCapacity::Ample => None,
-        DelayCapacity::Scarce => Some(format!("{place} takes no more delayed jobs")),
-        DelayCapacity::Full => {
-            Some(format!("The jobs of {place} from offset {} on wait, and it takes no more", it.next))
-        }
-    };
-    let crowded =
-        crowded.map(|it| it + ", because the coordinator lacks memory for delayed jobs. Raise memory.budget.bytes.");
-    dead_letters.chain(full).chain(crowded).collect()
+    let lock = own.and_then(|own| SHARE_RECORD_LOCK_DURATION_MS.set_in(own));
+    let lock = lock.unwrap_or_else(|| image.layers().get(GROUP_SHARE_RECORD_LOCK_DURATION_MS));
+    let isolation = own.and_then(|own| own.get(SHARE_ISOLATION_LEVEL.name));
+    Facts {
+        id: id.to_owned(),
+        now: caller.host.now().wall,
+        knows_workers: is_finalized,
+        reads_committed: isolation.is_some_and(|level| level == "read_committed"),
+        lock_duration: Duration::from_millis(lock.unsigned_abs()),
+        mirror: mirrors.first().map(|topic| topic.name.to_string()),
+        unbound: unbound.filter(|_| is_finalized && image.is_queue(id)).map(|topic| topic.name.to_string()),
+        letter_refusal: letter_refusal.filter(|_| dead_letter_topic_name(&image, id).is_some()),
+    }
 }
 
-async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceError> {
-    let image = caller.node.directory.image();
-    let (read, configs) = (counts(caller, id).await?, image.group_configs().get(id));
-    if read.is_none() && !configs.is_some_and(|own| own.keys().any(|key| is_queue_key(key))) {
-        return Ok(None);
-    }
-    let (read, dead_letter_topic) = (read.unwrap_or_default(), dead_letter_topic_name(&image, id));
-    let may_see = |name: &str| caller.may(Operation::Describe, ResourceType::Topic, name);
-    let visible = read
-        .iter()
-        .filter_map(|it| Some((image.topic_by_id(it.partition.topic).filter(|topic| may_see(&topic.name))?, it)));
-    let visible: Vec<_> = visible.collect();
-    // A partition that was added has jobs before the group knows it.
-    let wanted =
-        visible.iter().map(|(topic, _)| (topic.name.to_string(), (0..topic.partition_count()).collect())).collect();
-    let dead =
-        async { dead_letters(caller, id, dead_letter_topic.as_deref().filter(|name| may_see(name))?).await.ok() };
-    let (unread, dead) = join(unread(caller, &wanted, &read), dead).await;
-    let known: BTreeMap<_, _> =
-        visible.iter().map(|(topic, it)| ((&*topic.name, it.partition.partition), *it)).collect();
-    let row = |(topic, partition): (&String, i32)| {
-        let (it, unread) = (known.get(&(topic.as_str(), partition)), unread.get(&(topic.clone(), partition)));
-        let of = |field: fn(&JobCounts) -> i64| it.map_or(0, |it| field(it));
+fn describe(caller: &Caller, id: &str, queue: &QueueJobs) -> Queue {
+    let (image, facts) = (caller.node.directory.image(), facts(caller, id, queue));
+    let row = |one: &PartitionJobs| {
         let jobs = Jobs {
-            waiting: unread.map(|(from, end)| end - from + of(|it| it.free + it.blocked)),
-            delayed: of(|it| it.delayed),
-            running: of(|it| it.running),
-            retrying: of(|it| it.retrying),
-            awaiting_dead_letter: of(|it| it.dead),
+            waiting: one.waiting(),
+            delayed: one.delayed(),
+            running: one.count(|it| it.running),
+            retrying: one.count(|it| it.retrying),
+            awaiting_dead_letter: one.count(|it| it.dead),
+            oldest_due_seconds: one.lag(facts.now).seconds,
         };
-        QueuePartition { topic: topic.clone(), partition, jobs, next_due: it.and_then(|it| it.next_due) }
+        let (topic, partition) = (one.topic.to_string(), one.partition.partition);
+        QueuePartition { topic, partition, jobs, next_due: one.next_due() }
     };
-    let partitions: Vec<_> =
-        wanted.iter().flat_map(|(name, all)| all.iter().map(move |at| (name, *at))).map(row).collect();
-    let mut problems: Vec<_> = visible.iter().flat_map(|(topic, it)| problems(&topic.name, it)).collect();
-    if dead_letter_topic.is_some() && read.iter().all(|it| it.problem.is_none()) {
-        let check = |name: &String| Envelope::new(&image, id.into(), image.topic(name)?, 0).err();
-        if let Some(DeadLetterError::Refused(why)) = wanted.keys().find_map(check) {
-            problems.push(format!("No dead letter can be written. {why}"));
-        }
-    }
-    let sum = |field: fn(&Jobs) -> i64| partitions.iter().map(|one| field(&one.jobs)).sum();
+    let waiting = queue.waiting(facts.now);
     let jobs = Jobs {
-        waiting: partitions.iter().map(|one| one.jobs.waiting).sum(),
-        delayed: sum(|it| it.delayed),
-        running: sum(|it| it.running),
-        retrying: sum(|it| it.retrying),
-        awaiting_dead_letter: sum(|it| it.awaiting_dead_letter),
+        waiting: waiting.all_records(),
+        delayed: queue.partitions.iter().map(PartitionJobs::delayed).sum(),
+        running: queue.count(|it| it.running),
+        retrying: queue.count(|it| it.retrying),
+        awaiting_dead_letter: queue.count(|it| it.dead),
+        oldest_due_seconds: waiting.seconds,
     };
-    let configs = configs.filter(|_| caller.may(Operation::DescribeConfigs, ResourceType::Group, id));
-    let (configs, dead) =
-        (configs.cloned().unwrap_or_default(), dead.map(|all| all.iter().map(|(from, end)| end - from).sum()));
-    Ok(Some(Queue { id: id.to_owned(), jobs, dead_letter_topic, dead, configs, partitions, problems }))
+    let may_read_configs = caller.may(Operation::DescribeConfigs, ResourceType::Group, id);
+    Queue {
+        id: id.to_owned(),
+        jobs,
+        dead_letter_topic: dead_letter_topic_name(&image, id),
+        dead: queue.letters,
+        workers: queue.workers(&image),
+        configs: image.group_configs().get(id).filter(|_| may_read_configs).cloned().unwrap_or_default(),
+        partitions: queue.partitions.iter().map(row).collect(),
+        problems: stalls::problems(&facts, queue),
+    }
+}
+
+pub(super) fn no_queue(id: &str) -> ServiceError {
+    ServiceError::missing(ErrorCode::GroupIdNotFound, format!("there is no queue or share group {id}"))
+}
+
+/// Counts the jobs of a queue or share group that must exist.
+pub(super) async fn measure(caller: &Caller, id: &str) -> Result<QueueJobs, ServiceError> {
+    let deadline = caller.host.instant().after(ELECTION_TIME);
+    loop {
+        let queue = jobs::measure_one(caller, id).await?;
+        if !queue.has_group && !caller.node.directory.image().is_queue(id) {
+            return Err(no_queue(id));
+        }
+        if queue.partitions.iter().all(|one| one.backlog.is_some()) || caller.host.instant() >= deadline {
+            return Ok(queue);
+        }
+        caller.host.sleep(ELECTION_TIME / 10).await;
+    }
 }
 
 /// The jobs of a share group.
 pub fn describe_queue(caller: Caller, id: String) -> Reply<'static, Queue> {
     Box::pin(async move {
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
-        let missing =
-            || ServiceError::missing(ErrorCode::GroupIdNotFound, format!("there is no queue or share group {id}"));
-        describe(&caller, &id).await?.ok_or_else(missing)
+        let queue = measure(&caller, &id).await?;
+        Ok(describe(&caller, &id, &queue))
     })
 }
 
 /// The groups that have a setting of queues, as far as the user may describe them.
 fn ids(caller: &Caller) -> Vec<String> {
     let image = caller.node.directory.image();
-    let queues = image.group_configs().iter().filter(|(_, own)| own.keys().any(|key| is_queue_key(key)));
-    queues.map(|(id, _)| id).filter(|id| caller.may(Operation::Describe, ResourceType::Group, id)).cloned().collect()
+    let queues = image.group_configs().keys().filter(|id| image.is_queue(id));
+    queues.filter(|id| caller.may(Operation::Describe, ResourceType::Group, id)).cloned().collect()
 }
 
 /// The queues, without their partitions.
@@ -244,8 +223,9 @@ pub fn list_queues(caller: Caller) -> Reply<'static, Vec<Queue>> {
         if ids.len() > MAX_QUEUES {
             return Err(ServiceError::bad(&format!("there are more than {MAX_QUEUES} queues; ask for them by name")));
         }
-        let all = together(ids.iter().map(|id| describe(&caller, id))).await.into_iter().filter_map(Result::transpose);
-        all.map(|queue| Ok(Queue { partitions: Vec::new(), ..queue? })).collect()
+        let measured = jobs::measure(&caller, &ids).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let all = ids.iter().zip(&measured).map(|(id, queue)| describe(&caller, id, queue));
+        Ok(all.map(|queue| Queue { partitions: Vec::new(), ..queue }).collect())
     })
 }
 
@@ -261,7 +241,10 @@ pub(crate) async fn notes_of_topic(caller: &Caller, name: &str) -> Vec<String> {
                 || (is_target && it.problem.is_some() && caller.may(Operation::Describe, ResourceType::Topic, topic))
         });
         found
-            .flat_map(|(topic, it)| problems(topic, it))
+            .flat_map(|(topic, it)| {
+                let (topic, counts) = (topic.into(), Some(it.clone()));
+                stalls::of_counts(&PartitionJobs { topic, partition: it.partition, counts, backlog: None })
+            })
             .take(3)
             .map(|text| format!("Queue {id}: {text}"))
             .collect::<Vec<_>>()

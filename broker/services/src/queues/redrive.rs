@@ -1,17 +1,18 @@
 //! Sends dead jobs again: appends the record of each dead letter to the partition that it came from.
 //!
 //! The progress is stored after the records, so a redrive that is interrupted can send some jobs twice, but skips none.
+//! A dead letter whose job is refused moves to the end of its own topic, so that the others need not wait.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use millrace_ask::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
-use millrace_client::ClientError;
-use millrace_node::dead_letters::HEADERS;
+use millrace_ask::{LeaderClient, RetryBudget};
+use millrace_metadata::Topic;
+use millrace_metadata::tiering::topic_of_folder;
+use millrace_node::dead_letters::{Envelope, HEADERS, REDRIVE_SEQUENCE};
 use millrace_node::group::JobCounts;
-use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RawRecord, RecordFields, RecordIter};
+use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{ErrorCode, Offset, Timestamp, TopicPartition};
+use millrace_types::{ErrorCode, Offset};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -20,14 +21,11 @@ use crate::caller::Caller;
 use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::groups::set_starts;
+use crate::letters::{FETCH_BYTES, OwnedRecord, TIMEOUT, append, fetch, is_about_record, is_shared, leader};
 use crate::turns::Turns;
 
 /// One request begins no further fetch after this time.
 const STEP_TIME_LIMIT: Duration = Duration::from_secs(2);
-/// How long a leader may be missing.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The size of a fetch of dead letters, and so about that of a batch of jobs.
-const FETCH_BYTES: i32 = 256 << 10;
 
 /// A step of a redrive.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -37,6 +35,9 @@ pub struct Redrive {
     pub ends: Option<Vec<i64>>,
     /// Passes over the dead letters without sending their jobs.
     pub discard: bool,
+    /// Sends jobs also to a topic that keeps the latest value of each key, where they replace newer values.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The result of a step.
@@ -48,98 +49,23 @@ pub struct Redriven {
     pub discarded: i64,
     /// The dead letters whose jobs cannot be sent: the record is deleted and was not copied, or its topic is gone.
     pub lost: i64,
+    /// The jobs whose topic has refused them, or is not read by the queue. They stay dead until the next redrive.
+    #[serde(default)]
+    pub refused: i64,
+    /// The reason for the first of these refusals.
+    pub refusal: Option<String>,
     /// The dead letters that are left. Repeat the request with `ends` until there are none.
     pub remaining: i64,
     /// The end of each partition of the dead-letter topic.
     pub ends: Vec<i64>,
 }
 
-/// A record with all its parts.
-#[derive(Debug)]
-struct OwnedRecord {
-    offset: Offset,
-    timestamp: Timestamp,
-    key: Option<Bytes>,
-    value: Option<Bytes>,
-    headers: Vec<(Bytes, Option<Bytes>)>,
-}
-
-impl OwnedRecord {
-    fn read(header: &BatchHeader, record: &RawRecord<'_>, memory: &Bytes) -> Self {
-        let part = |bytes: Option<&[u8]>| bytes.map(|bytes| memory.slice_ref(bytes));
-        let headers = record.headers().into_iter().flatten().flatten();
-        let headers = headers.filter_map(|(name, value)| Some((part(name)?, part(value)))).collect();
-        let (offset, timestamp) = (header.offset_of(record), header.timestamp_of(record));
-        Self { offset, timestamp, key: part(record.key), value: part(record.value), headers }
-    }
-
-    /// The value of one of a dead letter's own headers.
-    fn about(&self, name: &str) -> Option<&str> {
-        let (_, value) =
-            self.headers.iter().rfind(|(key, _)| key.strip_prefix(HEADERS.as_bytes()) == Some(name.as_bytes()))?;
-        str::from_utf8(value.as_ref()?).ok()
-    }
-}
-
-fn failed(topic: &str, partition: i32, failure: Failure<ClientError>) -> ServiceError {
-    let text = format!("{topic}-{partition}: {}", failure.reason());
-    match failure.into_cause().code() {
-        Some(
-            code @ (ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::MessageTooLarge
-            | ErrorCode::InvalidRecord
-            | ErrorCode::PolicyViolation),
-        ) => ServiceError::check(code.code(), Some(&text)).err().unwrap_or_else(|| ServiceError::bad(&text)),
-        _ => ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "LEADER_NOT_AVAILABLE", text),
-    }
-}
-
-/// Returns the records from `offset` on, and the offset after them. There are none if `offset` is deleted.
-async fn fetch(
-    ask: LeaderClient<'_>,
-    topic: &str,
-    partition: i32,
-    offset: Offset,
-    max_bytes: i32,
-) -> Result<(Vec<OwnedRecord>, Offset), ServiceError> {
-    let reads = [Read { partition, offset, last_epoch: -1, max_bytes }];
-    let limits = FetchLimits { max_bytes, wait: Duration::ZERO, is_committed: false };
-    let mut rest = match ask.fetch(topic, &reads, limits).await.answers.pop() {
-        Some(Ok(data)) => data.records.unwrap_or_default(),
-        Some(Err(Failure::Refused(error))) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-            return Ok((Vec::new(), offset + 1));
-        }
-        Some(Err(failure)) => return Err(failed(topic, partition, failure)),
-        None => Bytes::new(),
-    };
-    let (mut records, mut next) = (Vec::new(), offset);
-    while let Some(header) = BatchHeader::parse(&rest).ok().filter(|header| header.size() <= rest.len()) {
-        let batch = rest.split_to(header.size());
-        let unreadable = |why: &dyn std::fmt::Display| {
-            ServiceError::internal(format!("{topic}-{partition} at offset {}: {why}", header.base_offset))
-        };
-        if !header.is_checksum_valid(&batch) {
-            return Err(unreadable(&"the batch is corrupt"));
-        }
-        let mut all = RecordIter::new(&batch).map_err(|error| unreadable(&error))?;
-        while let Some(record) = all.read_next(|header, record, memory| Ok(OwnedRecord::read(header, record, memory))) {
-            records.extend(
-                Some(record.map_err(|error| unreadable(&error))?)
-                    .filter(|it| it.offset >= offset && !header.is_control()),
-            );
-        }
-        next = header.last_offset() + 1;
-        // Further compressed batches could multiply the memory.
-        if header.codec() != Some(Codec::None) {
-            break;
-        }
-    }
-    if next == offset {
-        let text =
-            format!("{topic}-{partition} has returned nothing at offset {offset}; the user's quota may be used up");
-        return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "REQUEST_TIMED_OUT", text));
-    }
-    Ok((records, next))
+/// The job of a dead letter.
+enum Found {
+    /// Its partition and its record.
+    Job((String, i32), OwnedRecord),
+    Lost,
+    Refused(ServiceError),
 }
 
 /// The state of one request.
@@ -147,6 +73,7 @@ struct Run<'a> {
     caller: &'a Caller,
     ask: LeaderClient<'a>,
     id: &'a str,
+    asked: &'a Redrive,
     /// The partitions that the group reads. A forged dead letter must not make the user write to another topic.
     read: Vec<JobCounts>,
     step: RetryBudget<'a>,
@@ -154,8 +81,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Returns the partition and the record of a dead letter's job, unless it is lost.
-    async fn job(&self, dead_letter: OwnedRecord) -> Result<Option<((String, i32), OwnedRecord)>, ServiceError> {
+    async fn job(&self, dead_letter: &OwnedRecord) -> Result<Found, ServiceError> {
         let image = self.caller.node.directory.image();
         let origin = || {
             let (topic, number) =
@@ -163,7 +89,7 @@ impl Run<'_> {
             Some((topic, number, dead_letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
         };
         let Some((topic, number, offset)) = origin().filter(|(topic, at, _)| topic.assignment(*at).is_some()) else {
-            return Ok(None);
+            return Ok(Found::Lost);
         };
         if self.read.iter().all(|it| it.partition.topic != topic.id) {
             let (name, id) = (&topic.name, self.id);
@@ -171,12 +97,21 @@ impl Run<'_> {
                 "letter {} is from topic {name}, which {id} does not read; start a worker first",
                 dead_letter.offset
             );
-            return Err(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text));
+            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
+        }
+        if (topic.settings.compact || topic.settings.conditional_bytes.is_some()) && !self.asked.force {
+            let text = format!(
+                "topic {} is compacted or has conditional appends, so a job would replace newer values of its key; \
+                 --force sends it nevertheless",
+                topic.name
+            );
+            return Err(ServiceError::new(StatusCode::CONFLICT, "POLICY_VIOLATION", text));
         }
         let place = (topic.name.to_string(), number);
         let has_headers = dead_letter.headers.iter().any(|(name, _)| !name.starts_with(HEADERS.as_bytes()));
         if dead_letter.key.is_some() || dead_letter.value.is_some() || has_headers {
-            return Ok(Some((place, dead_letter)));
+            let timestamp = dead_letter.about("timestamp").and_then(|text| text.parse().ok());
+            return Ok(Found::Job(place, dead_letter.clone().marked(self.id, offset, timestamp)));
         }
         let (records, _) = fetch(self.ask, &place.0, place.1, offset, 1).await?;
         // Kafka's dead letters have no id. There, a newer record belongs to a new topic of the same name.
@@ -184,9 +119,14 @@ impl Run<'_> {
         let is_same_topic =
             dead_letter.about("topic.id").map(|ids| ids.split(',').any(|id| own.iter().any(|it| it == id)));
         let is_job = |record: &OwnedRecord| {
-            record.offset == offset && is_same_topic.unwrap_or(record.timestamp <= dead_letter.timestamp)
+            let is_older = record.timestamp <= dead_letter.timestamp;
+            // A letter from after the point may name an offset that the restored topic has given to a newer record.
+            let is_restored = restored_at(topic, dead_letter).is_some_and(|at| is_older || dead_letter.timestamp <= at);
+            record.offset == offset && (is_restored || is_same_topic.unwrap_or(is_older))
         };
-        Ok(records.into_iter().find(is_job).map(|record| (place, record)))
+        let Some(record) = records.into_iter().find(is_job) else { return Ok(Found::Lost) };
+        let timestamp = Some(record.timestamp);
+        Ok(Found::Job(place, record.marked(self.id, offset, timestamp)))
     }
 
     /// Sends the first of `jobs` in one batch. Returns their number with the result.
@@ -203,17 +143,27 @@ impl Run<'_> {
             batch.append(now, &job);
             count += 1;
         }
-        let append = async {
+        let sending = async {
             self.caller.require(Operation::Write, ResourceType::Topic, topic)?;
             // A record above the limit must have come in a compressed batch.
             let codec = if batch.size() > limit { Codec::Zstd } else { Codec::None };
             let mut sealed = batch.seal(codec).map_err(|error| ServiceError::internal(error.to_string()))?;
-            let answers = self.ask.produce(topic, &[(*partition, sealed.stamp(-1, -1, -1))], TIMEOUT).await.answers;
-            answers
-                .into_iter()
-                .try_for_each(|answer| answer.map(drop).map_err(|failure| failed(topic, *partition, failure)))
+            append(self.ask, topic, *partition, sealed.stamp(-1, -1, REDRIVE_SEQUENCE)).await
         };
-        (count, append.await)
+        (count, sending.await)
+    }
+
+    /// Appends a dead letter to its topic again in the name of the broker, if the queue may write there (queues Q2).
+    async fn put_back(&self, topic: &str, partition: i32, dead_letter: &OwnedRecord) -> Option<()> {
+        let image = self.caller.node.directory.image();
+        let mut sources = self.read.iter().filter_map(|it| image.topic_by_id(it.partition.topic));
+        sources.find(|source| Envelope::new(&image, self.id.into(), source, 0).is_ok())?;
+        dead_letter_topic_name(&image, self.id).filter(|name| name == topic)?;
+        let mut batch = BatchBuilder::new(dead_letter.timestamp, Codec::None);
+        batch.append(dead_letter.timestamp, &fields(dead_letter));
+        let broker = self.caller.as_broker();
+        let ask = LeaderClient { brokers: &CallerClient::new(&broker), ..self.ask };
+        append(ask, topic, partition, batch.build().ok()?).await.ok()
     }
 
     /// Sends the jobs of some dead letters below `end`, and moves `from` past them. After an error, `from` is at the
@@ -231,9 +181,13 @@ impl Run<'_> {
             .into_iter()
             .filter(|dead_letter| dead_letter.offset < end && dead_letter.about("group") == Some(self.id))
         {
+            if self.asked.discard {
+                self.done.discarded += 1;
+                continue;
+            }
             let offset = dead_letter.offset;
-            match if self.step.is_over() && offset > begun { None } else { Some(self.job(dead_letter).await) } {
-                Some(Ok(job)) => jobs.push((offset, job)),
+            match if self.step.is_over() && offset > begun { None } else { Some(self.job(&dead_letter).await) } {
+                Some(Ok(job)) => jobs.push((dead_letter, job)),
                 Some(Err(error)) if offset == begun => return Err(error),
                 _ => {
                     next = offset;
@@ -242,24 +196,40 @@ impl Run<'_> {
             }
         }
         let (mut rest, mut most) = (&jobs[..], usize::MAX);
-        while let Some((offset, first)) = rest.first() {
-            *from = *offset;
-            if self.step.is_over() && *offset > begun {
+        while let Some((dead_letter, first)) = rest.first() {
+            *from = dead_letter.offset;
+            if self.step.is_over() && *from > begun {
                 return Ok(());
             }
-            let Some((place, _)) = first else {
-                (self.done.lost, rest) = (self.done.lost + 1, rest.get(1..).unwrap_or_default());
-                continue;
-            };
-            let same = rest.iter().map_while(|(_, job)| job.as_ref().filter(|(other, _)| other == place));
-            match self.send(place, same.map(|(_, job)| job).take(most)).await {
-                (count, Ok(())) => {
-                    (self.done.sent, rest) = (self.done.sent + count as i64, rest.get(count..).unwrap_or_default())
+            let (count, result) = match first {
+                Found::Job(place, _) => {
+                    let same = rest.iter().map_while(|(_, found)| match found {
+                        Found::Job(other, job) if other == place => Some(job),
+                        _ => None,
+                    });
+                    self.send(place, same.take(most)).await
                 }
+                Found::Refused(error) => (1, Err(error.clone())),
+                Found::Lost => (1, Ok(())),
+            };
+            match (first, result) {
+                (Found::Lost, _) => self.done.lost += 1,
+                (_, Ok(())) => (self.done.sent, most) = (self.done.sent + count as i64, most.saturating_mul(2)),
+                (Found::Job(..), Err(error)) if !is_about_record(&error) => return Err(error),
                 // Single records show which one is refused.
-                (2.., Err(error)) if error.status() == StatusCode::BAD_REQUEST => most = 1,
-                (_, Err(error)) => return Err(error),
+                (_, Err(_)) if count > 1 => {
+                    most = 1;
+                    continue;
+                }
+                (_, Err(error)) => {
+                    if self.put_back(topic, partition, dead_letter).await.is_none() {
+                        return Err(error.with_line(&format!("Its letter cannot be moved to the end of {topic}.")));
+                    }
+                    self.done.refusal.get_or_insert_with(|| error.message().to_owned());
+                    self.done.refused += 1;
+                }
             }
+            rest = rest.get(count..).unwrap_or_default();
         }
         *from = next.min(end);
         Ok(())
@@ -273,8 +243,9 @@ impl Run<'_> {
         partition: i32,
         mut from: Offset,
         end: Offset,
-        discards: bool,
     ) -> Result<Offset, ServiceError> {
+        // Only reading tells the letters of two queues apart.
+        let discards = self.asked.discard && !is_shared(&self.caller.node.directory.image(), self.id, name);
         let (broker, group, retry_budget) = (self.caller.as_broker(), redrive_group(self.id), self.ask.retry_budget);
         let store = async |next| {
             retry_budget.read(async || set_starts(&broker, &group, &[(name, partition, next)]).await).await
@@ -302,11 +273,11 @@ impl Run<'_> {
     }
 
     /// Handles the dead letters that are `left` in each partition of the topic `name`.
-    async fn pass_all(&mut self, name: &str, left: Vec<(Offset, Offset)>, asked: &Redrive) -> Result<(), ServiceError> {
+    async fn pass_all(&mut self, name: &str, left: Vec<(Offset, Offset)>) -> Result<(), ServiceError> {
         for (partition, (from, end)) in (0..).zip(left) {
             let bound = |ends: &Vec<i64>| ends.get(self.done.ends.len()).map_or(0, |asked| end.min(*asked));
-            let end = asked.ends.as_ref().map_or(end, bound);
-            let from = self.pass(name, partition, from, end, asked.discard).await?;
+            let end = self.asked.ends.as_ref().map_or(end, bound);
+            let from = self.pass(name, partition, from, end).await?;
             self.done.remaining += (end - from).max(0);
             self.done.ends.push(end);
         }
@@ -314,14 +285,19 @@ impl Run<'_> {
     }
 }
 
-/// The record of a job, without the headers of its dead letter.
 fn fields(job: &OwnedRecord) -> RecordFields<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone> {
-    let headers = job.headers.iter().filter(|(name, _)| !name.starts_with(HEADERS.as_bytes()));
     RecordFields {
         key: job.key.as_deref(),
         value: job.value.as_deref(),
-        headers: headers.map(|(name, value)| (&**name, value.as_deref())),
+        headers: job.headers.iter().map(|(name, value)| (&**name, value.as_deref())),
     }
+}
+
+/// If `topic` is a restored copy of the one that a dead letter names: the time of the point, or 0 without one.
+fn restored_at(topic: &Topic, dead_letter: &OwnedRecord) -> Option<i64> {
+    let (ids, source) = (dead_letter.about("topic.id")?, topic.tiering.folder.as_ref()?.source.as_ref()?);
+    let is_named = |folder: &str| topic_of_folder(folder).is_some_and(|id| ids.contains(&id.to_string()));
+    source.history().find(|(folder, _)| is_named(folder)).map(|(_, at)| millrace_backup::taken_at(&at).unwrap_or(0))
 }
 
 fn permit(caller: &Caller, id: &str) -> Result<(), ServiceError> {
@@ -354,12 +330,7 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
         // The ACLs may have changed during the wait.
         permit(&caller, &id)?;
         let (left, read) = (dead_letters(&caller, &id, &name).await?, counts(&caller, &id).await?.unwrap_or_default());
-        let leaders = &|name: &str, partition| {
-            let image = directory.image();
-            let topic = image.topic(name)?;
-            let broker = directory.leader(&TopicPartition::new(topic.id, partition))?.broker;
-            Some(Leader { broker, epoch: -1, topic_id: topic.public_id().0 })
-        };
+        let leaders = &|name: &str, partition| leader(&caller, name, partition);
         let ask = LeaderClient {
             brokers: &CallerClient::new(&caller),
             leaders,
@@ -369,11 +340,12 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
             caller: &caller,
             ask,
             id: &id,
+            asked: &asked,
             read,
             step: RetryBudget::new(&caller, STEP_TIME_LIMIT),
             done: Redriven::default(),
         };
-        let result = run.pass_all(&name, left, &asked).await;
+        let result = run.pass_all(&name, left).await;
         let Redriven { sent, discarded, lost, .. } = run.done;
         if result.is_ok() || sent + discarded + lost > 0 {
             caller.changed(format!("sent {sent} dead jobs of queue {id} again, and discarded {discarded}"));

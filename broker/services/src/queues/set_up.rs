@@ -5,34 +5,48 @@ use std::time::Duration;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use millrace_ask::{RetryBudget, text};
-use millrace_metadata::Image;
+use millrace_ask::{EARLIEST, RetryBudget, text};
 use millrace_metadata::config::{
-    DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
-    MAX_MESSAGE_BYTES, REMOTE_STORAGE_ENABLE, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT,
-    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS,
+    CLEANUP_POLICY, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE,
+    GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, MAX_MESSAGE_BYTES, QUEUE_GUARD_ENABLE, QUEUE_NAMES, REMOTE_STORAGE_ENABLE,
+    RETENTION_BYTES, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_GUARD_ENABLE,
+    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS, escape_queue_name, topic_key,
 };
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{ConfigOperationKind, Image};
 use millrace_node::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use super::bind::{self, is_bound};
 use super::describe::{Queue, counts, dead_letter_topic_name, describe_queue};
 use crate::caller::Caller;
 use crate::codec::topic_name;
-use crate::configs::{alter_group, alter_topic};
+use crate::configs::{alter_group, alter_topic, plain};
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::groups::{delete_group, is_of_other_type, set_starts};
+use crate::offsets::{Partitions, offsets};
 
 /// How long a new topic or a new coordinator may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A dead letter is not compressed, so it can be much larger than its record's batch.
-const DEAD_LETTER_TOPIC_CONFIGS: [(&str, &str); 2] =
-    [(MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
+/// A dead letter is not compressed, so it can be much larger than its record's batch. The brokers' limit by size
+/// must not undercut the 30 days.
+const DEAD_LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
+    [(RETENTION_BYTES.name, "-1"), (MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
+
+const COMPACTED: &str = "is compacted, which drops each job whose key has a later one";
+
+/// The keys to set, and without a value those to remove.
+type Changes = BTreeMap<String, Option<String>>;
+
+fn set(key: &str, value: &str) -> (String, Option<String>) {
+    (key.to_owned(), Some(value.to_owned()))
+}
 
 /// A queue to create or to change. A setting that the group has already stays, unless it is named here.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -46,54 +60,104 @@ pub struct NewQueue {
     pub ordered: bool,
     /// Whether the timestamp of a job is its due time.
     pub delayed: bool,
-    /// Further settings of the group; `null` removes one.
+    /// Whether to make a change although it drops jobs or breaks their order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// Further settings of the group, or of the topic of the jobs; `null` removes one.
     #[serde(deserialize_with = "crate::input::changes")]
     #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     pub configs: BTreeMap<String, Option<String>>,
 }
 
-/// Creates the topic `name` unless it exists. An existing one gets only the first of `configs`.
-async fn ensure_topic(
+/// The options of the deletion of a queue.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct QueueDeletion {
+    /// Deletes the queue although it has unfinished jobs.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Creates the topic `name`. Returns false if it exists.
+async fn create_topic(
     caller: &Caller,
     name: &str,
     partitions: i32,
-    configs: &[(&str, &str)],
+    configs: &Changes,
     validate_only: bool,
-) -> Result<(), ServiceError> {
-    if caller.node.directory.image().topic(name).is_none() {
-        let config = |(key, value): &(&str, &str)| {
-            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
-        };
-        let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
-        let topics = vec![topic.with_replication_factor(-1).with_configs(configs.iter().map(config).collect())];
-        let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(validate_only);
-        let response = caller.call(&request.with_timeout_ms(10_000), 7).await?;
-        let created =
-            response.topics.first().ok_or_else(|| ServiceError::internal("the response has no topic".to_owned()))?;
-        if created.error_code != ErrorCode::TopicAlreadyExists.code() {
-            ServiceError::check(created.error_code, created.error_message.as_deref())
-                .map_err(|error| error.with_line(&format!("The queue needs the new topic {name}.")))?;
-            if !validate_only {
-                caller.changed(format!("created topic {name}"));
-            }
-            return Ok(());
-        }
+) -> Result<bool, ServiceError> {
+    if caller.node.directory.image().topic(name).is_some() {
+        return Ok(false);
     }
-    let image = caller.node.directory.image();
-    let has = |key: &str, value: &str| {
-        image.topic(name).is_some_and(|it| it.overrides.get(key).is_some_and(|own| own == value))
+    let config = |(key, value): (&String, &Option<String>)| {
+        Some(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(plain(key, value.clone()?))))
     };
-    match configs.first().filter(|(key, value)| !has(key, value)) {
-        Some(_) if validate_only => caller.require(Operation::AlterConfigs, ResourceType::Topic, name),
-        Some((key, value)) => {
-            alter_topic(caller, name, BTreeMap::from([((*key).to_owned(), Some((*value).to_owned()))])).await
-        }
-        None => Ok(()),
+    let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
+    let topics = vec![topic.with_replication_factor(-1).with_configs(configs.iter().filter_map(config).collect())];
+    let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(validate_only);
+    let response = caller.call(&request.with_timeout_ms(10_000), 7).await?;
+    let created =
+        response.topics.first().ok_or_else(|| ServiceError::internal("the response has no topic".to_owned()))?;
+    if created.error_code == ErrorCode::TopicAlreadyExists.code() {
+        return Ok(false);
     }
+    ServiceError::check(created.error_code, created.error_message.as_deref())
+        .map_err(|error| error.with_line(&format!("The queue needs the new topic {name}.")))?;
+    if !validate_only {
+        caller.changed(format!("created topic {name}"));
+    }
+    Ok(true)
+}
+
+/// With `force`, switches `guard` off in `changes`. Returns the changes that give it its `old` value again.
+fn lift(guard: &str, force: bool, old: Option<&BTreeMap<String, String>>, changes: &mut Changes) -> Option<Changes> {
+    force.then(|| {
+        let wanted = changes.insert(guard.to_owned(), Some("false".to_owned()));
+        Changes::from([(guard.to_owned(), wanted.unwrap_or_else(|| old?.get(guard).cloned()))])
+    })
+}
+
+/// Adds to the refusal of a guard that the commands of queues have a shorter way.
+fn name_force(error: ServiceError) -> ServiceError {
+    if error.message().contains(".guard.enable=false") { error.with_line("--force does that for you.") } else { error }
+}
+
+/// Makes those `changes` that the topic `name` lacks. If there are none, it needs no permission.
+async fn configure_topic(caller: &Caller, name: &str, mut changes: Changes, force: bool) -> Result<(), ServiceError> {
+    let image = caller.node.directory.image();
+    let old = image.topic(name).map(|topic| &topic.overrides);
+    changes.retain(|key, value| old.and_then(|old| old.get(key)) != value.as_ref());
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let again = lift(QUEUE_GUARD_ENABLE.name, force, old, &mut changes);
+    for changes in [changes].into_iter().chain(again) {
+        alter_topic(caller, name, changes).await.map_err(name_force)?;
+    }
+    Ok(())
+}
+
+/// Creates or changes the topic of the jobs, and binds it if the caller may configure it.
+async fn set_up_topic(caller: &Caller, id: &str, name: &str, wanted: &NewQueue) -> Result<(), ServiceError> {
+    let image = caller.node.directory.image();
+    let binds = image.membership().supports(Feature::SlowJobs);
+    let mut changes = Changes::from_iter(wanted.delayed.then(|| set(DELIVERY_MODE.name, "scheduled")));
+    changes.extend(wanted.configs.clone().into_iter().filter(|(key, _)| topic_key(key).is_some()));
+    let mut all = changes.clone();
+    all.extend(binds.then(|| set(QUEUE_NAMES.name, &escape_queue_name(id))));
+    if create_topic(caller, name, wanted.partitions.unwrap_or(-1), &all, false).await? {
+        return Ok(());
+    }
+    configure_topic(caller, name, changes, wanted.force && binds).await?;
+    let is_settled = image.topic(name).is_some_and(|topic| topic.is_mirror() || is_bound(topic, id));
+    if binds && !is_settled && caller.may(Operation::AlterConfigs, ResourceType::Topic, name) {
+        bind::edit(caller, name, id, ConfigOperationKind::Append).await?;
+    }
+    Ok(())
 }
 
 /// The changes of the group's settings.
-fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Option<String>> {
+fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> Changes {
     let image = caller.node.directory.image();
     let (layers, own) = (image.layers(), image.group_configs().get(id));
     let legal = |dead_letter: char| {
@@ -117,8 +181,11 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Op
         (SHARE_RETRY_BACKOFF_MS.name, "1000".to_owned()),
     ];
     let defaults = defaults.into_iter().filter(|(key, _)| own.is_none_or(|own| !own.contains_key(*key)));
+    // A queue keeps the isolation level for which its jobs were sent.
+    let defaults = defaults.filter(|(key, _)| *key != SHARE_ISOLATION_LEVEL.name || !image.is_queue(id));
     let ordered = wanted.ordered.then(|| (SHARE_ORDERING.name, "key".to_owned()));
-    defaults.chain(ordered).map(|(key, value)| (key.to_owned(), Some(value))).chain(wanted.configs.clone()).collect()
+    let named = wanted.configs.clone().into_iter().filter(|(key, _)| topic_key(key).is_none());
+    defaults.chain(ordered).map(|(key, value)| (key.to_owned(), Some(value))).chain(named).collect()
 }
 
 /// Creates the missing parts of a queue. A repetition completes an attempt that has failed.
@@ -134,27 +201,97 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         let (read, image) = (read.unwrap_or_default(), caller.node.directory.image());
         let (name, mut changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
-        alter_group(&caller, &id, changes.clone(), true).await?;
+        check_order(&image, &id, &name, &wanted)?;
+        let force = wanted.force && image.membership().supports(Feature::SlowJobs);
+        let again = lift(SHARE_GUARD_ENABLE.name, force, image.group_configs().get(&id), &mut changes);
+        alter_group(&caller, &id, changes.clone(), true).await.map_err(name_force)?;
         let named = changes.get(DEAD_LETTER_TOPIC.name).cloned();
         let kept = || dead_letter_topic_name(&image, &id).filter(|target| may_know(&caller, target));
         let target = named.unwrap_or_else(kept).filter(|it| !it.is_empty());
+        let mut needed = Changes::from([set(TAKES_DEAD_LETTERS.name, "true")]);
+        // A restore must not bring the jobs back without their dead letters.
+        let tiers = wanted.value(REMOTE_STORAGE_ENABLE.name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        needed.extend(tiers.then(|| set(REMOTE_STORAGE_ENABLE.name, "true")));
         let configs = match &target {
-            Some(target) => check_target(&caller, &name, target).await?,
-            None => Vec::new(),
+            Some(target) => check_target(&caller, &name, target, needed.clone()).await?,
+            None => Changes::new(),
         };
-        let (scheduled, partitions) = ([(DELIVERY_MODE.name, "scheduled")], wanted.partitions.unwrap_or(-1));
-        ensure_topic(&caller, &name, partitions, if wanted.delayed { &scheduled } else { &[] }, false).await?;
+        set_up_topic(&caller, &id, &name, &wanted).await?;
         if let Some(target) = target {
-            ensure_topic(&caller, &target, 1, &configs, false).await?;
+            if !create_topic(&caller, &target, 1, &configs, false).await? {
+                configure_topic(&caller, &target, needed, false).await?;
+            }
             if takes_over(&caller, &id, &name, &target) {
                 changes.insert(DEAD_LETTER_TOPIC.name.to_owned(), Some(target));
             }
         }
-        alter_group(&caller, &id, changes, false).await?;
+        for changes in [changes].into_iter().chain(again) {
+            alter_group(&caller, &id, changes, false).await?;
+        }
         caller.changed(format!("set up queue {id} on topic {name}"));
         begin(&caller, &id, &name, &read).await?;
-        describe_queue(caller, id).await
+        let mut queue = describe_queue(caller.clone(), id).await?;
+        let warnings = warnings(&caller, &image, &queue, &name, &read).await;
+        queue.problems.extend(warnings);
+        Ok(queue)
     })
+}
+
+impl NewQueue {
+    fn value(&self, key: &str) -> Option<&str> {
+        self.configs.get(key)?.as_deref()
+    }
+}
+
+/// Refuses to begin an order by key in a compacted topic, which keeps only the last job of each key.
+fn check_order(image: &Image, id: &str, name: &str, wanted: &NewQueue) -> Result<(), ServiceError> {
+    let had = image.group_configs().get(id).and_then(|own| own.get(SHARE_ORDERING.name)).is_some_and(|it| it == "key");
+    let begins = !had && wanted.value(SHARE_ORDERING.name).map_or(wanted.ordered, |it| it == "key");
+    let compacts = image.topic(name).is_some_and(|topic| topic.settings.compact);
+    if begins && !wanted.force && wanted.value(CLEANUP_POLICY.name).map_or(compacts, |it| it.contains("compact")) {
+        return Err(ServiceError::bad(&format!("topic {name} {COMPACTED}; choose another topic, or add --force")));
+    }
+    Ok(())
+}
+
+/// The surprises of a set-up on the topic `name`. `before` and `read` are the metadata and the group's state before it.
+async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, read: &[JobCounts]) -> Vec<String> {
+    let (image, id) = (caller.node.directory.image(), queue.id.as_str());
+    let Some(topic) = image.topic(name) else { return Vec::new() };
+    let mut found = Vec::from_iter(topic.settings.compact.then(|| format!("Topic {name} {COMPACTED}.")));
+    let is_described = queue.partitions.iter().any(|it| it.topic == name);
+    if image.membership().supports(Feature::SlowJobs) && !is_bound(topic, id) && !is_described {
+        found.push(format!(
+            "Retention can delete unfinished jobs, since {QUEUE_NAMES} of topic {name} lacks the queue. Run `millrace \
+             queue alter {id}` as a user who may configure the topic."
+        ));
+    }
+    let takes_all = |image: &Image| {
+        let reset = image.group_configs().get(id).and_then(|own| own.get(SHARE_AUTO_OFFSET_RESET.name));
+        reset.is_some_and(|it| it == "earliest")
+    };
+    let read: Vec<_> = read.iter().filter(|it| it.partition.topic == topic.id).collect();
+    let waiting: i64 = queue.partitions.iter().filter(|it| it.topic == name).filter_map(|it| it.jobs.waiting).sum();
+    if read.is_empty() && waiting > 0 {
+        found.push(format!(
+            "The {waiting} record(s) in topic {name} will run as jobs, also those that a deleted queue has finished. \
+             `millrace queue purge {id}` removes them."
+        ));
+    }
+    if !read.is_empty() && takes_all(&image) && !takes_all(before) {
+        let wanted = Partitions::from([(name.to_owned(), (0..topic.partition_count()).collect())]);
+        let firsts = offsets(caller, &wanted, EARLIEST).await;
+        let first = |at: i32| firsts.get(&(name.to_owned(), at)).copied().unwrap_or(0);
+        let passed: i64 = read.iter().map(|it| (it.start - first(it.partition.partition)).max(0)).sum();
+        if passed > 0 {
+            found.push(format!(
+                "Workers began before {SHARE_AUTO_OFFSET_RESET} was earliest, so up to {passed} job(s) in topic {name} \
+                 were skipped and will never run. To run them, and the finished ones again, stop the workers and run \
+                 `millrace group reset-offsets {id} --topic {name} --to-earliest`."
+            ));
+        }
+    }
+    found
 }
 
 /// Whether the caller may learn if the topic `name` exists.
@@ -164,12 +301,13 @@ fn may_know(caller: &Caller, name: &str) -> bool {
         || caller.may(Operation::Create, ResourceType::Cluster, CLUSTER)
 }
 
-/// Checks the dead-letter topic `target` before anything is created, and returns its settings.
+/// Checks the dead-letter topic `target` before anything is created, and completes the `configs` of a new one.
 async fn check_target(
     caller: &Caller,
     jobs: &str,
     target: &str,
-) -> Result<Vec<(&'static str, &'static str)>, ServiceError> {
+    mut configs: Changes,
+) -> Result<Changes, ServiceError> {
     let image = caller.node.directory.image();
     if !may_know(caller, target) {
         let advice = format!("{target} is the dead-letter topic. {DEAD_LETTER_TOPIC} can name another one.");
@@ -181,21 +319,26 @@ async fn check_target(
             format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
         return Err(ServiceError::bad(&text));
     }
-    let mut configs = vec![(TAKES_DEAD_LETTERS.name, "true")];
-    // A restore must not bring the jobs back without their dead letters.
-    if image.topic(jobs).is_some_and(|jobs| REMOTE_STORAGE_ENABLE.is_true_in(&jobs.overrides)) {
-        configs.push((REMOTE_STORAGE_ENABLE.name, "true"));
+    if let Some(topic) = image.topic(target) {
+        if configs.iter().any(|(key, value)| topic.overrides.get(key) != value.as_ref()) {
+            caller.require(Operation::AlterConfigs, ResourceType::Topic, target)?;
+        }
+        return Ok(configs);
     }
-    // The operator's rules for topics may forbid some of the preferred values.
-    let [size, retention] = DEAD_LETTER_TOPIC_CONFIGS;
-    for preferred in [vec![size, retention], vec![retention], vec![size]] {
-        let all = [configs.clone(), preferred].concat();
-        let outcome = ensure_topic(caller, target, 1, &all, true).await;
+    if image.topic(jobs).is_some_and(|jobs| jobs.is_tiered()) {
+        configs.extend([set(REMOTE_STORAGE_ENABLE.name, "true")]);
+    }
+    // The operator's rules for topics may forbid some of the preferred values. Each bit stands for one.
+    for bits in (1..1_u8 << DEAD_LETTER_TOPIC_CONFIGS.len()).rev() {
+        let preferred = DEAD_LETTER_TOPIC_CONFIGS.iter().enumerate().filter(|(at, _)| bits & (1 << *at) != 0);
+        let mut all = configs.clone();
+        all.extend(preferred.map(|(_, (key, value))| set(key, value)));
+        let outcome = create_topic(caller, target, 1, &all, true).await;
         if !outcome.as_ref().is_err_and(|it| it.status() == StatusCode::BAD_REQUEST) {
-            return outcome.map(|()| all);
+            return outcome.map(|_| all);
         }
     }
-    ensure_topic(caller, target, 1, &configs, true).await?;
+    create_topic(caller, target, 1, &configs, true).await?;
     Ok(configs)
 }
 
@@ -210,8 +353,8 @@ fn takes_over(caller: &Caller, id: &str, jobs: &str, target: &str) -> bool {
 
 /// Returns the topic of the jobs. The group has `read` these partitions so far.
 fn topic_of(image: &Image, id: &str, wanted: &NewQueue, read: &[JobCounts]) -> Result<String, ServiceError> {
-    let known: BTreeSet<&str> =
-        read.iter().filter_map(|it| Some(&*image.topic_by_id(it.partition.topic)?.name)).collect();
+    let read = read.iter().filter_map(|it| image.topic_by_id(it.partition.topic));
+    let known: BTreeSet<&str> = read.chain(image.queue_topics(id)).map(|topic| &*topic.name).collect();
     let name = match (&wanted.topic, known.first()) {
         (Some(name), _) => name,
         (None, Some(only)) if known.len() == 1 => *only,
@@ -246,16 +389,35 @@ async fn begin(caller: &Caller, id: &str, name: &str, read: &[JobCounts]) -> Res
 }
 
 /// Deletes the group of a queue without workers, and its settings. The topics stay.
-pub fn delete_queue(caller: Caller, id: String) -> Reply<'static, ()> {
+pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply<'static, ()> {
     Box::pin(async move {
         caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
         describe_queue(caller.clone(), id.clone()).await?;
-        // The group goes first. Without its settings, it would drop the jobs that it gives up.
-        if counts(&caller, &id).await?.is_some() {
-            delete_group(caller.clone(), id.clone()).await?;
+        let (exists, image) = (counts(&caller, &id).await?.is_some(), caller.node.directory.image());
+        let own = image.group_configs().get(&id);
+        let mut removal: Changes = own.into_iter().flatten().map(|(key, _)| (key.clone(), None)).collect();
+        if exists {
+            caller.require(Operation::Delete, ResourceType::Group, &id)?;
         }
-        let image = caller.node.directory.image();
-        let keys = image.group_configs().get(&id).into_iter().flat_map(|own| own.keys());
-        alter_group(&caller, &id, keys.map(|key| (key.clone(), None)).collect(), false).await
+        if !options.force {
+            alter_group(&caller, &id, removal.clone(), true).await.map_err(name_force)?;
+        }
+        // Once the group is gone, the guard takes all records for unfinished jobs.
+        let (mut off, is_guarded) =
+            (Changes::new(), image.is_queue(&id) && image.membership().supports(Feature::SlowJobs));
+        let again = lift(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut off);
+        removal.extend(off.keys().map(|key| (key.clone(), None)));
+        alter_group(&caller, &id, off, false).await?;
+        // The group goes first. Without its settings, it would drop the jobs that it gives up.
+        if exists && let Err(error) = delete_group(caller.clone(), id.clone()).await {
+            alter_group(&caller, &id, again.unwrap_or_default(), false).await?;
+            return Err(error);
+        }
+        alter_group(&caller, &id, removal, false).await?;
+        for topic in image.queue_topics(&id) {
+            let _a_name_without_a_queue_pins_nothing =
+                bind::edit(&caller, &topic.name, &id, ConfigOperationKind::Subtract).await;
+        }
+        Ok(())
     })
 }

@@ -42,7 +42,7 @@ pub struct NewRecords {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SchemaChoice {
-    /// Another subject than `TOPIC-key` or `TOPIC-value`.
+    /// Another subject than that of the topic's strategy, which is `TOPIC-key` or `TOPIC-value` by default.
     subject: Option<String>,
     /// Another version than the latest.
     version: Option<i32>,
@@ -50,6 +50,9 @@ pub(crate) struct SchemaChoice {
     id: Option<i32>,
     /// The message of a Protobuf schema, if it is not the first one.
     message: Option<String>,
+    /// Whether Avro's `bytes` and `fixed` have one character for each byte, as in Avro's JSON encoding, and not base64.
+    #[serde(default)]
+    avro_json: bool,
 }
 
 /// The outcomes of produced records.
@@ -85,8 +88,9 @@ pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Byte
         let NewRecords { records, key_schema, value_schema } = crate::input::read(&body)?;
         let (topic, mut encoders) = (Topic::open(caller, &name)?, Encoders::default());
         for (part, chosen) in Part::BOTH.into_iter().zip([key_schema, value_schema]) {
-            let Some(SchemaChoice { subject, version, id, message }) = chosen else { continue };
-            let found = registry::encoder(&topic.caller, &name, part, Choice { subject, version, id, message }).await;
+            let Some(SchemaChoice { subject, version, id, message, avro_json }) = chosen else { continue };
+            let choice = Choice { subject, version, id, message, strategy: None, is_avro_json: avro_json };
+            let found = registry::encoder(&topic.caller, &name, part, choice).await;
             let unusable = |refusal: Refusal| {
                 ServiceError::new(refusal.status(), "UNUSABLE_SCHEMA", format!("{}_schema: {refusal}", part.name()))
             };

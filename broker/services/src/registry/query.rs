@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use millrace_metadata::config::{CONFLUENT_KEY_SUBJECT_NAME_STRATEGY, CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY};
 use millrace_schemas::format::Encoder;
 use millrace_schemas::registry::{Choice, Query, RegistryError, ResponseOptions};
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::schema::Part;
+use millrace_types::schema::{Part, Strategy};
 use serde_json::Value;
 
 use super::follow::catch_up;
@@ -106,8 +107,19 @@ pub fn answer(
     })
 }
 
+/// The key of a topic that sets the strategy of `part`.
+pub fn strategy_key(part: Part) -> &'static str {
+    match part {
+        Part::Key => CONFLUENT_KEY_SUBJECT_NAME_STRATEGY.name,
+        Part::Value => CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY.name,
+    }
+}
+
 /// Returns the encoder for one part of new records in `topic`.
 pub(crate) async fn encoder(caller: &Caller, topic: &str, part: Part, choice: Choice) -> Result<Encoder, Refusal> {
+    let image = caller.node.directory.image();
+    let strategy = image.topic(topic).and_then(|it| Strategy::from_name(it.overrides.get(strategy_key(part))?));
+    let choice = Choice { strategy, ..choice };
     let (worker, topic, access) = (worker(caller)?, topic.to_owned(), access(caller));
     catch_up(caller, worker).await?;
     let found = worker.parse(move |view| view.encoder(&topic, part, &choice, &access)).await?;

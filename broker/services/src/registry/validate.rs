@@ -1,14 +1,16 @@
 //! Tells the leaders of this broker whether topics with validation take the schemas of a batch.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::poll_fn;
+use millrace_metadata::Topic;
 use millrace_node::registered;
 use millrace_schemas::registry::View;
-use millrace_types::schema::SchemaUse;
+use millrace_types::schema::{Part, SchemaUse, Strategy};
 use tokio::sync::{mpsc, oneshot};
 
 use super::follow::catch_up;
@@ -18,6 +20,9 @@ use crate::caller::Caller;
 
 /// The most questions in progress.
 const MAX_CONCURRENCY: usize = 128;
+
+/// How long an explanation waits for the registry.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers questions until the broker stops. One that cannot be answered is dropped.
 pub fn serve_validations(
@@ -58,4 +63,32 @@ async fn objections(
     let confirmed = uses.iter().zip(&found).filter(|(_, objection)| objection.is_none());
     broker.node.registered.confirm(generation, confirmed.map(|(used, _)| used.clone()));
     Ok(found)
+}
+
+/// Returns a finding and its advice, if the validation of `topic` is known to refuse every key or every value.
+pub(crate) async fn obstacle(caller: &Caller, topic: &Topic) -> Option<(String, String)> {
+    for (part, strategy) in Part::BOTH.into_iter().zip(topic.settings.validation) {
+        let Some(strategy) = strategy.filter(|_| !topic.is_mirror()) else { continue };
+        let key = format!("confluent.{}.schema.validation", part.name());
+        let found = |cause: &str, remedy: &str| {
+            let finding = format!("The topic refuses every {}: it has {key}, and {cause}.", part.name());
+            Some((finding, format!("{remedy}, or run `millrace topic alter {} --set {key}=false`.", topic.name)))
+        };
+        let Some(worker) = Worker::of(caller) else {
+            return found("the schema registry is off", "Set schema.registry.enable=true");
+        };
+        let name = Arc::clone(&topic.name);
+        let lacks_subject = async {
+            catch_up(caller, worker).await.ok()?;
+            worker.ask(move |view| Ok(view.lacks_subject(&name, part, strategy))).await.ok()?.ok()
+        };
+        if caller.host.within(EXPLAIN_TIMEOUT, lacks_subject).await.flatten()? {
+            let cause = match strategy {
+                Strategy::Topic => format!("the subject {} has no version", part.subject(&topic.name)),
+                Strategy::Record | Strategy::TopicRecord => "no subject fits its strategy".to_owned(),
+            };
+            return found(&cause, "Add a schema with `millrace schema register`");
+        }
+    }
+    None
 }

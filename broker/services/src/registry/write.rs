@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::{Failure, RetryBudget};
+use millrace_metadata::membership::Feature;
 use millrace_schemas::registry::{Change, Code, RegistryError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -89,6 +90,13 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     {
         log.append(leap.at, &leap.records).await?;
         catch_up(caller, worker).await?;
+    }
+    // An earlier release ignores the bits, and would let an import give a folded id to another schema.
+    if !log.is_mirror && caller.node.directory.image().membership().supports(Feature::SlowJobs) {
+        while let Some(fold) = worker.run(|registry| registry.view().plan_fold()).await? {
+            log.append(fold.at, &fold.records).await?;
+            catch_up(caller, worker).await?;
+        }
     }
     let access = access(caller);
     let plan = worker.ask(move |view| view.plan(&change, &access)).await?;

@@ -53,8 +53,8 @@ pub struct Cause {
     /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
-    /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing` or
-    /// `pool-full`.
+    /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing`,
+    /// `queue-full` or `pool-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,

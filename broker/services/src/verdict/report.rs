@@ -246,7 +246,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     let own = move || {
         to_json(&Report {
             not_ready: caller.host.why_not_ready(),
-            concerns: caller.host.concerns(),
+            concerns: [caller.host.concerns(), crate::full_queues::concerns(&caller.node.directory)].concat(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
             ..Report::of(&caller.node, now, Alarms::of(&caller))
         })

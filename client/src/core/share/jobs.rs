@@ -22,7 +22,7 @@ impl ShareCore {
         }
         let Some(buffered) = self.buffered.pop_front() else { return self.go_hungry().map(|()| None) };
         self.is_hungry = false;
-        let renews_until = now.instant.after(self.config.max_poll_interval);
+        let renews_until = now.instant.after(self.longest_job());
         self.jobs.insert(buffered.record.ticket, DeliveredRecord { renews_until, ..DeliveredRecord::of(&buffered) });
         Ok(Some(buffered.record))
     }
@@ -32,6 +32,20 @@ impl ShareCore {
         self.changed |= self.room() == 0;
         if let Some(job) = self.jobs.remove(&ticket) {
             self.queue([(job, decision)]);
+        }
+    }
+
+    /// Drops a record whose lock seems lost. A release could hit a later delivery, or fail the other decisions of its
+    /// partition. So it is sent only in a queue, where heartbeats may keep the lock for hours.
+    pub(super) fn abandon(&mut self, lost: DeliveredRecord) {
+        let is_same = |it: &DeliveredRecord| it.offset == lost.offset && it.partition == lost.partition;
+        if self.member.lock_limit.is_some()
+            && !self.jobs.values().any(is_same)
+            && !self.buffered.iter().any(|it| is_same(&DeliveredRecord::of(it)))
+            && let Some(session) = self.sessions.get_mut(&lost.origin.broker)
+            && session.number == lost.origin.session
+        {
+            session.queued.push(lost.ack(Acknowledgement::Release, None));
         }
     }
 

@@ -33,8 +33,7 @@ impl ShareCore {
                 match (is_done, is_locked) {
                     (true, _) => self.decide(ticket, Acknowledgement::Accept),
                     (false, true) => self.decide(ticket, Acknowledgement::Release),
-                    // A release could hit a later delivery, or fail the other decisions of its partition.
-                    (false, false) => _ = self.jobs.remove(&ticket),
+                    (false, false) => self.jobs.remove(&ticket).into_iter().for_each(|job| self.abandon(job)),
                 }
                 scheduler.remove(ticket);
             }
@@ -46,7 +45,7 @@ impl ShareCore {
     pub(crate) fn lend(&mut self, now: Now, scheduler: &mut Scheduler<ShareRecord>) -> Result<Instant> {
         if scheduler.is_stopping() {
             self.stop_reading();
-            self.member.polls_until = now.instant.after(self.config.max_poll_interval);
+            self.stay(now.instant);
         } else {
             self.outcomes.forget_lost_locks();
             while let Some(record) = self.next_job(now)? {

@@ -186,13 +186,14 @@ impl ShareCore {
         if !self.handed.is_empty() {
             return Err(ClientError::State { reason: "acknowledge each record of the previous poll first" });
         }
-        self.member.polls_until = now.instant.after(self.config.max_poll_interval);
+        self.stay(now.instant);
         // The group delivers these records again, so they would be processed twice.
         let sessions = &self.sessions;
         let is_lost = |BufferedRecord { origin, expires, .. }: &mut BufferedRecord| {
             *expires <= now.instant || sessions.get(&origin.broker).is_none_or(|it| it.number != origin.session)
         };
-        while self.buffered.pop_front_if(is_lost).is_some() {}
+        let lost: Vec<_> = std::iter::from_fn(|| self.buffered.pop_front_if(is_lost)).collect();
+        lost.iter().for_each(|it| self.abandon(DeliveredRecord::of(it)));
         Ok(())
     }
 

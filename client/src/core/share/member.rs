@@ -9,11 +9,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_protocol::messages::{
     RequestKind, ResponseKind, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
 };
+use millrace_protocol::LOCK_LIMIT_TAG;
 use millrace_types::{ErrorCode, Instant, Random};
 use uuid::Uuid;
 
 use super::session::Pause;
 use super::{Key, ShareCore};
+use crate::config::ShareConfig;
 use crate::core::call::coordinator_moved;
 use crate::core::cluster::{RequestId, Target};
 use crate::error::{ClientError, Result};
@@ -40,6 +42,10 @@ pub(super) struct Member {
     pub(super) topics: BTreeSet<Arc<str>>,
     /// The consumer wants to be a member until this time. Each poll extends it.
     pub(super) polls_until: Instant,
+    /// The locks of the buffer are renewed until this time.
+    pub(super) buffers_until: Instant,
+    /// If the group is a queue, the time for which heartbeats keep a lock.
+    pub(super) lock_limit: Option<Duration>,
     /// The heartbeat in flight, and its member epoch.
     pub(super) in_flight: Option<(RequestId, i32)>,
     /// The member epoch of the next heartbeat. `None` if the coordinator cannot have this member.
@@ -63,6 +69,8 @@ impl Member {
             id: URL_SAFE_NO_PAD.encode(id.as_bytes()),
             topics: BTreeSet::new(),
             polls_until: Instant::ZERO,
+            buffers_until: Instant::ZERO,
+            lock_limit: None,
             in_flight: None,
             epoch: None,
             needs_full_heartbeat: true,
@@ -80,7 +88,7 @@ impl Member {
 
     pub(super) fn unsubscribe(&mut self, now: Instant) {
         self.topics.clear();
-        self.polls_until = now;
+        (self.polls_until, self.buffers_until) = (now, now);
     }
 
     pub(super) const fn is_out(&self) -> bool {
@@ -101,6 +109,18 @@ impl Member {
 }
 
 impl ShareCore {
+    /// The longest time of a job, and between two polls.
+    pub(crate) fn longest_job(&self) -> Duration {
+        let own = self.config.max_poll_interval;
+        self.member.lock_limit.filter(|_| own == ShareConfig::MAX_POLL_INTERVAL).unwrap_or(own)
+    }
+
+    /// Notes that the application lives.
+    pub(super) fn stay(&mut self, now: Instant) {
+        self.member.buffers_until = now.after(self.config.max_poll_interval);
+        self.member.polls_until = now.after(self.longest_job()).max(self.member.buffers_until);
+    }
+
     /// The assigned partitions, each with its name if the metadata has the topic's id.
     pub(super) fn assigned(&self) -> impl Iterator<Item = (Key, Option<TopicPartition>)> {
         let names: BTreeMap<_, _> = self.cluster.metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
@@ -159,6 +179,8 @@ impl ShareCore {
 
     fn heartbeat_accepted(&mut self, now: Instant, response: ShareGroupHeartbeatResponse) {
         let member = &mut self.member;
+        let limit = response.unknown_tagged_fields.get(&LOCK_LIMIT_TAG).and_then(|field| field.first_chunk::<8>());
+        member.lock_limit = limit.map(|millis| Duration::from_millis(u64::from_be_bytes(*millis)));
         let interval = u64::try_from(response.heartbeat_interval_ms).ok().filter(|millis| *millis > 0);
         (member.epoch, member.next) = (Some(response.member_epoch), Pause::default());
         // The subscription may have changed while this heartbeat was in flight.

@@ -26,7 +26,7 @@ impl ShareCore {
         if !self.can_renew() {
             return Err(ClientError::State { reason: "renewing a lock needs Millrace, or Apache Kafka 4.2 or later" });
         }
-        let until = now.instant.after(self.config.max_poll_interval);
+        let until = now.instant.after(self.longest_job());
         let handed = self.handed_mut(record)?;
         handed.renews_until = until;
         let broker = handed.origin.broker;
@@ -47,7 +47,7 @@ impl ShareCore {
         let waiting = self
             .buffered
             .iter()
-            .map(|it| DeliveredRecord { renews_until: self.member.polls_until, ..DeliveredRecord::of(it) });
+            .map(|it| DeliveredRecord { renews_until: self.member.buffers_until, ..DeliveredRecord::of(it) });
         let held = self.jobs.values().chain(self.handed.values()).cloned().chain(waiting);
         let is_kept =
             |it: &DeliveredRecord| it.origin.session == session.number && now < it.renews_until.min(it.expires);

@@ -426,19 +426,11 @@ impl Plan {
     pub fn offsets(&self) -> (BTreeMap<String, SavedGroup>, usize) {
         let topics: BTreeMap<&str, &PlannedTopic> =
             self.topics.iter().map(|topic| (topic.saved.name.as_str(), topic)).collect();
-        let (mut groups, mut moved) = (self.groups.0.clone(), 0);
-        for SavedGroup { offsets, .. } in groups.values_mut() {
-            offsets.retain_mut(|(name, number, offset, _)| {
-                let origin =
-                    topics.get(name.as_str()).and_then(|topic| topic.origins.get(usize::try_from(*number).ok()?));
-                let Some(end) = origin.map(|origin| origin.offsets.end) else { return false };
-                moved += usize::from(*offset > end);
-                *offset = end.min(*offset);
-                true
-            });
-        }
-        groups.retain(|_, group| !group.offsets.is_empty());
-        (groups, moved)
+        let end =
+            |name: &str, number: i32| Some(topics.get(name)?.origins.get(usize::try_from(number).ok()?)?.offsets.end);
+        let all = self.groups.0.values().flat_map(|group| &group.offsets);
+        let moved = all.filter(|(name, number, offset, _)| end(name, *number).is_some_and(|end| *offset > end)).count();
+        (self.metadata().1.restored_groups(&self.groups.0, end), moved)
     }
 }
 

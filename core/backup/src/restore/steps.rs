@@ -90,12 +90,15 @@ pub enum Step {
         /// The path.
         path: String,
     },
-    /// Gives a share group its start offsets in restored topics.
+    /// Gives a share group its settings, and its deliveries in restored topics.
     ShareGroup {
         /// The id.
         id: String,
         /// The offsets.
         group: SavedGroup,
+        /// The path of a backup that has the group instead, if it is too large for a request.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        backup: Option<String>,
     },
     /// Lets the cluster take restore points again.
     End,
@@ -155,12 +158,7 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
             copies::check_path(host, &path).await?;
             return Ok(StepResult { exists: host.get(path, Some(0..1)).await?.is_some(), ..result });
         }
-        Step::ShareGroup { id, group } if group.is_share && host.latest_image().await?.tiering().is_restoring => {
-            return crate::groups::put_back(host, &id, &group).await.map(|()| result);
-        }
-        Step::ShareGroup { .. } => {
-            return Err(refuse("only a share group gets offsets in this way, and only during a restore"));
-        }
+        Step::ShareGroup { id, group, backup } => return share_group(host, &id, group, backup).await.map(|()| result),
         Step::Check { probe, backup, users } => {
             if host.get(probe, Some(0..1)).await?.is_none() {
                 return Err(refuse("the brokers have another store. Start them with this one as remote.store.url"));
@@ -182,6 +180,17 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
         changed(format!("restored {change}"));
     }
     Ok(result)
+}
+
+async fn share_group(host: &dyn Host, id: &str, mut group: SavedGroup, backup: Option<String>) -> Result<()> {
+    if let Some(path) = backup {
+        copies::check_path(host, &path).await?;
+        group = read(host, &path, false).await?.0.groups.remove(id).unwrap_or_default();
+    }
+    if !group.is_share || !host.latest_image().await?.tiering().is_restoring {
+        return Err(refuse("only a share group gets offsets in this way, and only during a restore"));
+    }
+    crate::groups::put_back(host, id, &group).await
 }
 
 fn refuse(message: &str) -> Error {

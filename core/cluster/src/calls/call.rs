@@ -97,6 +97,7 @@ pub enum RoutedCall {
         is_forced: bool,
     },
     /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
+    /// After release 0.1.3, the log start offset follows.
     HighWatermark(TopicPartition),
     /// Takes a step of a restore point (tiered storage B19). The body and the [`RoutedAnswer::Data`] have the format of
     /// `millrace_tier::point`.

@@ -17,6 +17,8 @@ pub const MAX_SHARE_MEMBER_ID: usize = 64;
 /// A request about share groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareRequest {
+    /// A leader's question for this group's unfinished records in one partition. It changes nothing.
+    Backlog(Arc<str>, Box<BacklogQuery>),
     /// `ShareGroupHeartbeat`.
     Heartbeat(ShareHeartbeat),
     /// `ShareGroupDescribe`.
@@ -27,6 +29,11 @@ pub enum ShareRequest {
     AlterOffsets(Arc<str>, Vec<(Arc<str>, StartOffsets)>),
     /// `DeleteShareGroupOffsets`: the group, and the names of the topics.
     DeleteOffsets(Arc<str>, Vec<Arc<str>>),
+    /// Asks for all start offsets of a group. The answer is a [`GroupResponse::Fetch`](crate::GroupResponse::Fetch)
+    /// whose metadata are the [`Deliveries`](crate::Deliveries).
+    Export(Arc<str>),
+    /// Gives a group without members its deliveries from the present start offsets on, by topic name and partition.
+    Resume(Arc<str>, Vec<(Arc<str>, crate::CarriedStates)>),
     /// A call to this group from the leader of some partitions.
     Call(Arc<str>, ShareCall),
 }
@@ -86,6 +93,18 @@ pub enum ShareCall {
     },
     /// Counts the jobs of each partition. The answer is [`ShareResponse::Jobs`](crate::ShareResponse::Jobs).
     CountJobs,
+    /// Handles the jobs of a worker that is no member. The answer is a [`LeaseAnswer`](crate::LeaseAnswer).
+    Lease(LeaseCall),
+    /// Removes unfinished jobs, and answers like [`Self::CountJobs`]. With order by key, running jobs stay.
+    Purge {
+        /// For each partition, the offset below which the jobs are removed.
+        ends: BTreeMap<TopicPartition, Offset>,
+        /// The current leader epochs, as far as the caller knows them. With them, the group notices if a log loses its
+        /// end before the next fetch.
+        epochs: BTreeMap<TopicPartition, LeaderEpoch>,
+    },
+    /// Ends the back-off of all failed jobs, and answers like [`Self::CountJobs`].
+    RetryNow,
 }
 
 /// The source of a [`ShareCall::Exchange`].
@@ -205,4 +224,47 @@ impl Job {
         let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         key.map_or(Self::NO_KEY, |key| key.iter().fold(0xcbf2_9ce4_8422_2325, step).clamp(1, Self::ANY_KEY - 1))
     }
+}
+
+/// The partition and the log about which a [`ShareRequest::Backlog`] asks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BacklogQuery {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The caller's leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// See [`ShareOrigin::process`].
+    pub process: u64,
+    /// See [`PartitionExchange::epochs`].
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// See [`PartitionExchange::nonces`].
+    pub nonces: Vec<(LeaderEpoch, u32)>,
+}
+
+/// A call about jobs that a broker has acquired for a worker without a Kafka client. It is safe to repeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaseCall {
+    /// The id that the fetch had in place of a member id.
+    pub holder: Arc<str>,
+    /// The effect on the jobs.
+    pub step: LeaseStep,
+    /// The jobs.
+    pub jobs: Vec<(TopicPartition, Offset)>,
+}
+
+/// The effect of a [`LeaseCall`]. The numbers travel between brokers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeaseStep {
+    /// The worker gets these jobs. All other jobs of the holder are returned.
+    Confirm = 0,
+    /// The locks get their full time again, within the queue's limit.
+    Renew = 1,
+    /// The jobs are done.
+    Accept = 2,
+    /// The jobs have failed, and are retried.
+    Release = 3,
+    /// The jobs are given up.
+    Reject = 4,
+    /// The jobs have not run, and their deliveries do not count.
+    Return = 5,
 }

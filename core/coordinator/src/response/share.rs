@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
@@ -11,6 +12,8 @@ use crate::state::{DelayCapacity, GroupState, SharePosition};
 /// The response to a [`ShareRequest`](crate::ShareRequest).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareResponse {
+    /// The answer to [`ShareRequest::Backlog`](crate::ShareRequest::Backlog).
+    Backlog(Backlog),
     /// `ShareGroupHeartbeat`.
     Heartbeat(Result<ConsumerHeartbeatResult, Refusal>),
     /// `ShareGroupDescribe`: in the order of the request.
@@ -19,6 +22,8 @@ pub enum ShareResponse {
     Offsets(Result<Vec<ShareTopic>, Refusal>),
     /// The answer to a leader's call.
     Call(ShareAnswer),
+    /// The answer to a [`LeaseCall`](crate::LeaseCall).
+    Lease(LeaseAnswer),
     /// The answer to [`ShareCall::CountJobs`](crate::ShareCall::CountJobs).
     Jobs(Vec<JobCounts>),
 }
@@ -96,7 +101,7 @@ pub struct ShareAnswer(pub Vec<PartitionExchanged>);
 /// The result of an exchange for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionExchanged {
-    /// The result of the acknowledgements. After an error, none of them has taken effect.
+    /// The result of the acknowledgements. After an error, none of them has taken effect, except in a queue.
     pub acknowledged: ErrorCode,
     /// The offsets that are now locked for the member, in ascending order, each with its delivery count.
     pub acquired: Vec<(RangeInclusive<Offset>, i16)>,
@@ -119,6 +124,16 @@ pub struct ReadPlan {
     pub room: DelayCapacity,
     /// Whether a job waits for an acknowledgement of this member.
     pub awaits_member: bool,
+    /// A number up to 7 that stands for [`Self::max_wait`].
+    pub patience: u8,
+}
+
+impl ReadPlan {
+    /// How long the fetch may wait for records. `None` leaves that to the leader.
+    #[must_use]
+    pub fn max_wait(&self) -> Option<Duration> {
+        (self.patience > 0).then(|| Duration::from_millis(2 << self.patience.min(7)))
+    }
 }
 
 /// The unfinished jobs of a group in one partition.
@@ -148,4 +163,36 @@ pub struct JobCounts {
     pub room: DelayCapacity,
     /// The reason why the last dead letters could not be written.
     pub problem: Option<Arc<str>>,
+    /// The oldest unfinished job, or else `next`. A coordinator of 0.1.3 gives 0 or `None` from this field on.
+    pub start: Offset,
+    /// The lowest job below `next` that is due and does not run.
+    pub first_due: Option<Offset>,
+    /// The members that subscribe to the topic.
+    pub workers: i64,
+    /// Those of them that hold no job of any partition.
+    pub idle_workers: i64,
+    /// The age of the oldest lock, at most since this coordinator began.
+    pub longest_run: Duration,
+    /// The jobs whose locks have expired lately. The count ends after ten minutes without an expiry.
+    pub expired_locks: i64,
+    /// The unfinished offsets that have vanished from the log.
+    pub lost: i64,
 }
+
+/// The unfinished records of a group in the log of the leader that asks. By default, that is the whole log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// All records below this offset are finished.
+    pub start: Offset,
+    /// No record from this offset on is finished.
+    pub next: Offset,
+    /// The number of unfinished records between the two.
+    pub between: i64,
+    /// The bytes that the group has left for delayed jobs, in all partitions together.
+    pub delay_room: i64,
+}
+
+/// For each job of a [`LeaseCall`](crate::LeaseCall), the time for which it stays locked; `None` if the holder has lost
+/// it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaseAnswer(pub Vec<Option<Duration>>);

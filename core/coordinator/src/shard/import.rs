@@ -49,7 +49,7 @@ impl GroupShard {
                 _ => continue,
             };
             let found = match group {
-                None if is_share => self.shares.find(id, at, offset),
+                None if is_share => self.shares.find(id, at, offset, &metadata),
                 None if !self.is_share_group(id) => ExistingOffset::Nothing,
                 // `follow_topic_ids` has removed the offsets of an earlier topic, so one without a mark counts too.
                 Some(group) if !is_share && is_restore && group.metadata_len(&topic, at.partition).is_some() => {
@@ -60,7 +60,7 @@ impl GroupShard {
             };
             // The source has accepted the metadata, so `offset.metadata.max.bytes` does not apply.
             let room = self.config.max_record_bytes.saturating_sub(OFFSET_BYTES + id.len() + topic.len());
-            if metadata.len() > room.min(MAX_STRING_BYTES) {
+            if !is_share && metadata.len() > room.min(MAX_STRING_BYTES) {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
             if offset < 0 {
@@ -80,8 +80,8 @@ impl GroupShard {
         // A restored offset is stored as a commit, so it expires and no repetition replaces it.
         let imported_in = (!is_restore).then_some(epoch);
         if is_share {
-            let starts = writes.into_iter().map(|(_, at, start, _)| (at, start));
-            self.with_shares(now, out, |shares, env| shares.import(id, imported_in, starts, env))?;
+            let starts = writes.into_iter().map(|(_, at, start, state)| (at, start, state));
+            self.with_shares(now, out, |shares, env| shares.import(id, epoch, imported_in, starts, env))?;
             return Ok(ImportResult { kept });
         }
         // Imports need no room: a group without its offsets would skip or repeat records.

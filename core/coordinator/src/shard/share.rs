@@ -82,6 +82,15 @@ impl GroupShard {
                 check_named(&id)
                     .and_then(|()| self.with_shares(now, out, |shares, env| shares.alter_offsets(&id, topics, env))),
             ),
+            ShareRequest::Export(id) => {
+                return out.reply(token, GroupResponse::Fetch(self.shares.export(id, &*self.catalog)));
+            }
+            ShareRequest::Resume(id, topics) => ShareResponse::Offsets(
+                self.with_shares(now, out, |shares, env| shares.resume(&id, &topics, env)).map(|()| Vec::new()),
+            ),
+            ShareRequest::Backlog(id, query) => {
+                ShareResponse::Backlog(self.with_shares(now, out, |shares, env| shares.backlog(&id, &query, env)))
+            }
             ShareRequest::DeleteOffsets(id, topics) => ShareResponse::Offsets(
                 check_named(&id)
                     .and_then(|()| self.with_shares(now, out, |shares, env| shares.delete_offsets(&id, topics, env))),

@@ -5,7 +5,7 @@
 //! all others and in ever smaller portions, and a record's last delivery has no other record.
 
 use millrace_mutation::mutation;
-use millrace_types::Offset;
+use millrace_types::{Offset, TopicPartition};
 
 use super::delivery::{Delivery, Lock, Offsets, RecordRun};
 use super::queue::Rules;
@@ -25,6 +25,11 @@ pub(super) struct FetchLimit {
     /// fetches ahead would lose that record when one of the others crashes it.
     pub(super) holds_suspects: bool,
     pub(super) delivery_limit: i16,
+    /// In a queue: `wanted` at the start of the call, and the only partition that may deliver.
+    pub(super) granted: i64,
+    pub(super) turn: Option<TopicPartition>,
+    /// The value for [`ReadPlan::patience`](crate::ReadPlan::patience).
+    pub(super) patience: u8,
 }
 
 /// The number of failed deliveries from which a record is suspect.
@@ -36,6 +41,15 @@ fn suspect_from(limit: i16) -> i16 {
 #[mutation(DeliverSuspectsTogether => false)]
 fn is_suspect(count: i16, limit: i16) -> bool {
     count >= suspect_from(limit)
+}
+
+/// The places that a queue's job takes in a response, or in a portion of retries.
+pub(super) fn weight(count: i16, limit: i16) -> i64 {
+    match is_suspect(count, limit) {
+        false => 1,
+        true if count >= limit - 1 => 64,
+        true => 2 << (count - suspect_from(limit)).min(5),
+    }
 }
 
 /// Whether the next delivery of `run` is its last one.
@@ -77,8 +91,7 @@ impl Delivery {
 
     /// Whether `member` holds records that were suspect when it acquired them.
     pub(super) fn has_given_suspects(&self, member: &str, limit: i16) -> bool {
-        let is_held = |run: &RecordRun| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member);
-        self.runs.iter().any(|run| is_held(run) && is_suspect(run.count - 1, limit))
+        self.held_by(member).any(|run| is_suspect(run.count - 1, limit))
     }
 
     /// Whether the member must acknowledge other records before it gets the next one.
@@ -97,17 +110,26 @@ impl Delivery {
     ) -> Vec<(Offsets, i16)> {
         // An offer without a plan has no keys, so a group with order by key admits nothing of it.
         let unplanned = QueueOffer::default();
-        let planned = offer.planned.as_ref().or_else(|| rules.settings.is_ordered.then_some(&unplanned));
+        let is_queue = rules.settings.is_queue;
+        let planned = offer.planned.as_ref().or_else(|| (is_queue || rules.settings.is_ordered).then_some(&unplanned));
         if planned.is_none() && !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
             return Vec::new();
         }
+        let finished = self.finished();
         self.edit(&holes(offer), |run, _| if run.lock.is_some() { Some(run) } else { run.removed(rules) });
+        self.count_lost(finished, rules);
+        if let Some(planned) = &offer.planned {
+            self.read_surplus(offer, planned, rules);
+        }
         if let Some(planned) = planned {
             self.learn_keys(Some((offer, planned)), log_start);
-            self.admit(offer, planned, demand.wanted, rules);
+            // One more free job shows that the partition has work for other workers.
+            self.admit(offer, planned, demand.wanted + i64::from(is_queue), rules);
+            self.park(rules);
         }
         let suspect = self.runs.iter().find(|run| run.is_free() && is_suspect(run.count, demand.delivery_limit));
         let taken = match suspect.cloned() {
+            _ if is_queue => self.take_jobs(offer, demand),
             Some(run) if Some(run.first) == self.first_available() => {
                 demand.take_suspects(&run, offer.read_end(run.first)).into_iter().collect()
             }
@@ -118,10 +140,36 @@ impl Delivery {
         };
         demand.has_records |= !taken.is_empty();
         let spans: Vec<Offsets> = taken.iter().map(|run| run.first..=run.last).collect();
+        spans.iter().for_each(|span| self.queue.ended.contest(span));
+        self.queue.is_turn_of_new_jobs &= taken.iter().all(|run| run.count > 0);
         let locked =
             |run: RecordRun| RecordRun { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };
         self.edit(&spans, |run, _| Some(locked(run)));
         taken.into_iter().map(|run| (run.first..=run.last, run.count.saturating_add(1))).collect()
+    }
+
+    /// Selects free jobs of a queue. Suspects come only with other suspects, but hold up no job behind them.
+    fn take_jobs(&self, offer: &Offer, demand: &mut FetchLimit) -> Vec<RecordRun> {
+        let (mut taken, limit) = (Self::default(), demand.delivery_limit);
+        let mut has_suspects = demand.has_records.then_some(false);
+        for batch in &offer.batches {
+            for run in self.overlapping(batch).filter(|run| run.is_free()) {
+                let (suspect, is_alone) = (is_suspect(run.count, limit), is_last(run, limit));
+                let must_wait = is_alone && (has_suspects.is_some() || demand.holds_suspects);
+                if demand.wanted <= 0 || must_wait || has_suspects == Some(!suspect) {
+                    continue;
+                }
+                let run = run.part(*batch.start(), *batch.end());
+                let places = if is_alone { demand.wanted } else { weight(run.count, limit) };
+                let size = (demand.wanted / places).max(1).min(run.len());
+                taken.push(run.part(run.first, run.first + size - 1));
+                (demand.wanted, has_suspects) = (demand.wanted - size * places, Some(suspect));
+            }
+        }
+        if has_suspects == Some(true) {
+            demand.wanted = 0;
+        }
+        taken.runs
     }
 
     /// Selects free records below `end`, and as many new ones as there is `room`. These become free runs. Without a

@@ -172,7 +172,7 @@ impl ShareGroups {
         env: &mut Env<'_>,
         act: impl FnOnce(&mut ShareGroup, &mut ShareContext<'_, '_>) -> R,
     ) -> Result<R, Refusal> {
-        let result = self.with_group(id, env, |group, work| group.members.is_empty().then(|| act(group, work)));
+        let result = self.with_group(id, env, |group, work| group.is_unused().then(|| act(group, work)));
         result.ok_or_else(|| not_found(id))?.ok_or_else(|| ErrorCode::NonEmptyGroup.into())
     }
 }
@@ -182,13 +182,13 @@ impl ShareGroup {
         if self.members.is_empty() { GroupState::Empty } else { GroupState::Stable }
     }
 
-    fn offset(&self, topic: Option<TopicId>, partition: i32) -> ShareOffset {
+    pub(super) fn offset(&self, topic: Option<TopicId>, partition: i32) -> ShareOffset {
         let delivery = topic.and_then(|topic| self.partitions.get(&TopicPartition::new(topic, partition)));
         let Some(delivery) = delivery else { return ShareOffset::none(partition, ErrorCode::None) };
         ShareOffset {
             partition,
             start: delivery.start(),
-            finished: delivery.next - delivery.in_flight() - delivery.queue.delayed.len() as i64,
+            finished: delivery.finished(),
             leader_epoch: delivery.leader.epoch,
             error: ErrorCode::None,
         }

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{Offset, TopicId, TopicPartition};
 
+use super::delayed::PAGE;
 use super::delivery::{Delivery, RecordRun, RecordState};
-use super::keys::Keys;
 use super::leader::Leader;
+use super::locks::Custody;
 use super::record::{MemberValue, ShareKey, decode_page, encode_page};
 use super::work::{GROUP_BYTES, PARTITION_BYTES};
 use super::{Env, GroupDeadline, Member, ShareContext, ShareGroup, ShareGroups, Usage};
@@ -33,6 +34,9 @@ impl ShareGroups {
                 (ShareKey::Member(member), Some(group)) => drop(group.members.remove(&member)),
                 (ShareKey::Delivery(partition), Some(group)) => group.replay_state(partition, Delivery::default()),
                 (ShareKey::Page(partition, number), Some(group)) => group.replay_page(partition, number, Vec::new()),
+                (ShareKey::Parked(partition, number), Some(group)) => {
+                    group.partitions.entry(partition).or_default().queue.parked.replay(number, None)?;
+                }
                 (ShareKey::Group, _) | (_, None) => drop(self.groups.remove(id)),
             }
             return Ok(());
@@ -47,11 +51,14 @@ impl ShareGroups {
             }
             ShareKey::Member(member) => {
                 let value = MemberValue::decode(value)?;
-                self.entry(id).members.insert(member, Member { value, epoch: 0 });
+                self.entry(id).members.insert(member, Member { value, ..Member::default() });
             }
             ShareKey::Delivery(partition) => {
                 let delivery = Delivery { stored_bytes: id.len() + value.len(), ..Delivery::decode(value)? };
                 self.entry(id).replay_state(partition, delivery);
+            }
+            ShareKey::Parked(partition, number) => {
+                self.entry(id).partitions.entry(partition).or_default().queue.parked.replay(number, Some(value))?;
             }
             ShareKey::Page(partition, number) => {
                 self.entry(id).replay_page(partition, number, decode_page(number, value)?)
@@ -127,9 +134,10 @@ fn partition_count(catalog: &dyn Catalog, topic: TopicId) -> i32 {
 }
 
 impl ShareGroup {
-    /// Replaces a partition's state, but not its delayed jobs. A state without stored bytes stands for none.
+    /// Replaces a partition's state, but not its pages. A state without stored bytes stands for none.
     fn replay_state(&mut self, partition: TopicPartition, mut delivery: Delivery) {
-        delivery.queue.delayed = self.partitions.remove(&partition).unwrap_or_default().queue.delayed;
+        let old = self.partitions.remove(&partition).unwrap_or_default().queue;
+        (delivery.queue.delayed, delivery.queue.parked) = (old.delayed, old.parked);
         self.partitions.insert(partition, delivery);
     }
 
@@ -141,10 +149,10 @@ impl ShareGroup {
 
     fn loaded(&mut self, work: &mut ShareContext<'_, '_>) {
         let (now, settings) = (work.env.now.instant, work.settings);
-        self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.queue.delayed.len() > 0);
+        self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.finished() < delivery.next);
         work.usage.members += self.members.len();
         for (id, member) in &mut self.members {
-            member.epoch = self.epoch;
+            (member.epoch, member.last_beat) = (self.epoch, Some(now));
             work.usage.bytes += member_memory(&self.id, id, &member.value);
             work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), now.after(settings.session_timeout));
         }
@@ -155,7 +163,8 @@ impl ShareGroup {
                 delivery.first_partitions = partition_count(work.env.catalog, partition.topic);
             }
             for run in &mut delivery.runs {
-                run.lock.iter_mut().for_each(|lock| lock.until = until);
+                run.lock.iter_mut().for_each(|lock| (lock.until, lock.custody) = (until, Custody::new(now)));
+                run.lock.iter_mut().for_each(|lock| lock.until = lock.holder_end(&rules).unwrap_or(lock.until));
                 if let Some(RecordState::Backoff(end, due)) = &mut run.hold {
                     *end =
                         rules.instant_of(*due, settings.max_backoff.max(settings.backoff).max(settings.lock_duration));
@@ -163,6 +172,7 @@ impl ShareGroup {
             }
             // A crash can cut a removal of many pages short.
             delivery.queue.delayed.truncate(delivery.next);
+            delivery.queue.parked.truncate(delivery.next);
         }
         self.remove_partitions(work, |_, delivery| delivery.stored_bytes == 0);
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
@@ -200,7 +210,7 @@ impl ShareGroup {
         if let Some(value) = value {
             work.usage.members += 1;
             work.usage.bytes += member_memory(&self.id, id, &value);
-            self.members.insert(id.clone(), Member { value, epoch: 0 });
+            self.members.insert(id.clone(), Member { value, ..Member::default() });
         }
         self.begin_epoch(work);
         self.write(&ShareKey::Member(id.clone()), encoded, work);
@@ -234,9 +244,9 @@ impl ShareGroup {
             return false;
         }
         let delivery = self.partitions.entry(partition).or_default();
-        (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
-        delivery.queue.delayed.truncate(0);
         (delivery.queue.keys, delivery.queue.lacks_memory) = (None, None);
+        delivery.truncate(0);
+        (delivery.next, delivery.queue.lost, delivery.has_changed) = (next, 0, true);
         (delivery.leader, delivery.known_at) = (leader, work.env.catalog.version().max(delivery.known_at));
         delivery.first_partitions =
             first_partitions.unwrap_or_else(|| partition_count(work.env.catalog, partition.topic));
@@ -250,13 +260,14 @@ impl ShareGroup {
         delivery.advance(&rules);
         delivery.report(&mut work.usage.queues);
         delivery.runs.shrink_to(2 * delivery.runs.len());
-        let keys = delivery.queue.keys.as_ref().map_or(0, Keys::bytes);
-        let memory = delivery.runs.capacity() * size_of::<RecordRun>() + keys;
+        let keys = delivery.key_bytes().0;
+        let memory = delivery.runs.capacity() * size_of::<RecordRun>() + keys + delivery.queue.ended.bytes();
         work.usage.bytes = work.usage.bytes + memory - std::mem::replace(&mut delivery.queue.charged, memory);
-        if delivery.queue.counted.awaiting_dead_letters > 0 {
+        if delivery.queue.counted.awaiting_dead_letters > 0 && !delivery.follows_source(partition, work.env.catalog) {
             work.dead_letter_writer.post((self.id.clone(), partition));
         }
         delivery.has_changed |= !delivery.queue.delayed.changed.is_empty();
+        delivery.has_changed |= !delivery.queue.parked.moved.is_empty() || !delivery.queue.parked.changed.is_empty();
         if !needs_record(delivery) {
             return;
         }
@@ -269,7 +280,7 @@ impl ShareGroup {
 
     pub(super) fn set_timer(&self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let timer = (self.id.clone(), GroupDeadline::Records(partition));
-        match self.partitions.get(&partition).and_then(|delivery| delivery.deadline(&work.rules())) {
+        match self.partitions.get(&partition).and_then(|delivery| delivery.next_look(partition, work)) {
             Some(deadline) => work.timers.set(timer, deadline),
             None => work.timers.cancel(&timer),
         }
@@ -289,8 +300,8 @@ impl ShareGroup {
     pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let Some(mut delivery) = self.partitions.remove(&partition) else { return };
         work.usage.bytes -= delivery.queue.charged;
-        delivery.runs.clear();
-        delivery.queue.delayed.truncate(0);
+        delivery.queue.keys = None;
+        delivery.truncate(0);
         delivery.report(&mut work.usage.queues);
         write_state(&self.id, partition, &mut delivery, None, work);
         self.set_timer(partition, work);
@@ -306,14 +317,27 @@ fn write_state(
     work: &mut ShareContext<'_, '_>,
 ) {
     let (out, pages) = (&mut *work.env.out, take_changed_pages(delivery));
-    if (1..=MAX_ATOMIC_PAGES).contains(&pages.len()) {
-        out.atomic.push(out.records.len()..out.records.len() + 1 + pages.len());
+    let parked = &mut delivery.queue.parked;
+    let (moved, changed) = (std::mem::take(&mut parked.moved), std::mem::take(&mut parked.changed));
+    let page = |number: &i64| Record {
+        key: ShareKey::Parked(partition, *number).encode(group),
+        value: parked.encode(*number),
+    };
+    let atomic = moved.len() + if pages.len() <= MAX_ATOMIC_PAGES { pages.len() } else { 0 };
+    // A finished job goes before the state can deliver the next one of its key. A job that is to be read again goes
+    // after the state that says so.
+    let ahead = delivery.queue.truncated_to.take().map_or(i64::MAX, |end| end / PAGE);
+    out.records.extend(changed.difference(&moved).filter(|number| **number < ahead).map(page));
+    if atomic > 0 {
+        out.atomic.push(out.records.len()..out.records.len() + 1 + atomic);
     }
     out.records.push(Record { key: ShareKey::Delivery(partition).encode(group), value });
+    out.records.extend(moved.iter().map(page));
     for number in pages {
         let value = delivery.queue.delayed.page(number).map(encode_page);
         out.records.push(Record { key: ShareKey::Page(partition, number).encode(group), value });
     }
+    out.records.extend(changed.difference(&moved).filter(|number| **number >= ahead).map(page));
 }
 
 /// The approximate size of a member's record.

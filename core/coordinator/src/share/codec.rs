@@ -8,12 +8,11 @@ use bytes::Bytes;
 use millrace_types::{BrokerId, ErrorCode, Offset};
 
 use super::record::{read_epochs, read_nonces, write_epochs, write_nonces};
-use crate::record::flexible::{
-    decode, decode_tagged, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition,
-};
+use crate::record::flexible::{decode_tagged, decode_tags, encode_tagged, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader, Writer};
 use crate::request::share::{
-    AckType, Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer, ShareCall, ShareOrigin,
+    AckType, Acknowledgement, Job, LeaseCall, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer, ShareCall,
+    ShareOrigin,
 };
 use crate::response::share::{JobCounts, PartitionExchanged, ReadPlan, ShareAnswer};
 use crate::state::{DelayCapacity, SharePosition};
@@ -26,6 +25,9 @@ const WAIT: i8 = 2;
 const RENEWING_EXCHANGE: i8 = 3;
 const CLOSING_RENEWING_EXCHANGE: i8 = 4;
 const COUNT_JOBS: i8 = 5;
+const PURGE: i8 = 6;
+const RETRY_NOW: i8 = 7;
+const LEASE: i8 = 10;
 
 /// The flags of an exchange with an origin.
 const REPEAT: i8 = 1;
@@ -70,11 +72,17 @@ impl ShareCall {
                 let nonces = partitions.iter().any(|one| !one.nonces.is_empty()).then_some(nonces);
                 writer.three_tags(first, partitions.iter().any(has_queue_fields).then_some(queues), nonces);
             }
-            Self::CountJobs => {
-                writer.int8(COUNT_JOBS);
-                writer.string("");
-                writer.no_tags();
-            }
+            Self::CountJobs => write_command(writer, COUNT_JOBS, |_| {}),
+            Self::Lease(call) => write_command(writer, LEASE, |writer| call.write(writer)),
+            Self::RetryNow => write_command(writer, RETRY_NOW, |_| {}),
+            Self::Purge { ends, epochs } => write_command(writer, PURGE, |writer| {
+                writer.count(ends.len());
+                for (partition, end) in ends {
+                    write_partition(writer, *partition);
+                    writer.int64(*end);
+                    writer.int32(epochs.get(partition).copied().unwrap_or(0));
+                }
+            }),
             Self::Wait { member, broker, timeout, seen } => {
                 writer.int8(WAIT);
                 writer.string(member);
@@ -108,6 +116,9 @@ impl ShareCall {
                     partitions: read_all(reader, 49, "partitions", read_exchange)?,
                 }),
                 COUNT_JOBS => Ok(Self::CountJobs),
+                LEASE => LeaseCall::read(reader).map(Self::Lease),
+                RETRY_NOW => Ok(Self::RetryNow),
+                PURGE => read_purge(reader),
                 WAIT => Ok(Self::Wait {
                     member: member.into(),
                     broker: BrokerId(reader.int32("broker")?),
@@ -132,6 +143,23 @@ impl ShareCall {
         }
         Ok(call)
     }
+}
+
+/// Writes a call without a member.
+fn write_command(writer: &mut Writer, kind: i8, fields: impl FnOnce(&mut Writer)) {
+    writer.int8(kind);
+    writer.string("");
+    fields(writer);
+    writer.no_tags();
+}
+
+fn read_purge(reader: &mut Reader<'_>) -> Result<ShareCall, FormatError> {
+    let all: Vec<_> = read_all(reader, 32, "ends", |reader| {
+        let partition = read_partition(reader)?;
+        Ok(((partition, reader.int64("end")?), (partition, reader.int32("leaderEpoch")?)))
+    })?;
+    let (ends, epochs) = all.into_iter().unzip();
+    Ok(ShareCall::Purge { ends, epochs })
 }
 
 fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
@@ -270,7 +298,8 @@ impl ShareAnswer {
 
 fn write_plan(writer: &mut Writer, plan: Option<&ReadPlan>) {
     let Some(plan) = plan else { return writer.int8(-1) };
-    writer.int8(i8::from(plan.needs_keys) | ((plan.room as i8) << 1) | (i8::from(plan.awaits_member) << 3));
+    let flags = i8::from(plan.needs_keys) | ((plan.room as i8) << 1) | (i8::from(plan.awaits_member) << 3);
+    writer.int8(flags | (plan.patience.min(7).cast_signed() << 4));
     writer.int64(plan.inspect_from);
     write_ranges(writer, &plan.ranges);
 }
@@ -281,15 +310,15 @@ fn read_plan(reader: &mut Reader<'_>) -> Result<Option<ReadPlan>, FormatError> {
         return Ok(None);
     }
     let (inspect_from, ranges) = (reader.int64("inspectFrom")?, read_ranges(reader)?);
-    let (needs_keys, awaits_member) = (flags & 1 != 0, flags & 8 != 0);
-    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member }))
+    let (needs_keys, awaits_member, patience) = (flags & 1 != 0, flags & 8 != 0, flags.cast_unsigned() >> 4);
+    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member, patience }))
 }
 
 impl JobCounts {
     /// Encodes the counts of a group's partitions for another broker.
     #[must_use]
     pub fn encode(all: &[Self]) -> Bytes {
-        encode(|writer| {
+        encode_tagged(|writer| {
             writer.count(all.len());
             for it in all {
                 write_partition(writer, it.partition);
@@ -300,6 +329,14 @@ impl JobCounts {
                 writer.int8(i8::from(it.is_full) | ((it.room as i8) << 1));
                 writer.nullable_string(it.problem.as_deref());
             }
+            writer.first_tag(|writer| {
+                for it in all {
+                    let (due, run) = (it.first_due.unwrap_or(-1), it.longest_run.as_millis().try_into().unwrap_or(0));
+                    for number in [it.start, due, it.workers, it.idle_workers, run, it.expired_locks, it.lost] {
+                        writer.int64(number);
+                    }
+                }
+            });
         })
     }
 
@@ -330,9 +367,26 @@ impl JobCounts {
                 is_full,
                 room,
                 problem,
+                start: 0,
+                first_due: None,
+                workers: 0,
+                idle_workers: 0,
+                longest_run: Duration::ZERO,
+                expired_locks: 0,
+                lost: 0,
             })
         };
-        decode(bytes, "JobCounts", |reader| read_all(reader, 86, "partitions", one))
+        let (mut all, tag): (Vec<Self>, _) =
+            decode_tagged(bytes, "JobCounts", |reader| read_all(reader, 86, "partitions", one))?;
+        let Some(mut reader) = tag else { return Ok(all) };
+        for it in &mut all {
+            it.start = reader.int64("start")?;
+            it.first_due = Some(reader.int64("firstDue")?).filter(|offset| *offset >= 0);
+            (it.workers, it.idle_workers) = (reader.int64("workers")?, reader.int64("idleWorkers")?);
+            it.longest_run = Duration::from_millis(reader.int64("longestRun")?.unsigned_abs());
+            (it.expired_locks, it.lost) = (reader.int64("expiredLocks")?, reader.int64("lost")?);
+        }
+        Ok(all)
     }
 }
 

@@ -14,7 +14,8 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
-use super::delivery::{Cause, Delivery, Offsets, RecordRun, RecordState};
+use super::delivery::{Cause, Delivery, Offsets, RecordState};
+use super::parked::Awaits;
 use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups};
 use crate::record::flexible::{decode, encode, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader};
@@ -99,17 +100,26 @@ fn is_committed(answer: &Result<Bytes, ErrorCode>) -> bool {
 
 /// Returns the next jobs that await their dead letters. Those that were passed over come after all others.
 fn dead_jobs(delivery: &mut Delivery) -> Vec<DeadJob> {
-    let is_ahead =
-        delivery.overlapping(&(delivery.queue.dead_letters_from..=Offset::MAX)).any(RecordRun::awaits_dead_letter);
-    let from = if is_ahead { delivery.queue.dead_letters_from } else { 0 };
+    let mut jobs = dead_jobs_from(delivery, delivery.queue.dead_letters_from);
+    if jobs.is_empty() {
+        jobs = dead_jobs_from(delivery, 0);
+    }
+    delivery.queue.dead_letters_from = jobs.first().map_or(0, |job| job.offset);
+    jobs
+}
+
+fn dead_jobs_from(delivery: &Delivery, from: Offset) -> Vec<DeadJob> {
     let dead = delivery.runs.iter().filter_map(|run| match run.hold {
         Some(RecordState::DeadLetter(cause)) => {
             Some((run.first..=run.last).map(move |offset| DeadJob { offset, count: run.count, cause }))
         }
         _ => None,
     });
-    let jobs: Vec<DeadJob> = dead.flatten().filter(|job| job.offset >= from).take(MAX_DEAD_LETTERS).collect();
-    delivery.queue.dead_letters_from = jobs.first().map_or(0, |job| job.offset);
+    let mut jobs: Vec<DeadJob> = dead.flatten().filter(|job| job.offset >= from).take(MAX_DEAD_LETTERS).collect();
+    let parked = delivery.queue.parked.awaiting(Awaits::DeadLetter, from).take(MAX_DEAD_LETTERS);
+    jobs.extend(parked.filter_map(|job| Some(DeadJob { offset: job.offset, count: job.count, cause: job.cause? })));
+    jobs.sort_by_key(|job| job.offset);
+    jobs.truncate(MAX_DEAD_LETTERS);
     jobs
 }
 
@@ -189,6 +199,7 @@ impl ShareGroup {
         if let Some(delivery) = self.partitions.get_mut(&partition) {
             let spans: Vec<Offsets> = offsets.iter().map(|offset| *offset..=*offset).collect();
             delivery.edit(&spans, |run, _| Some(run).filter(|run| !run.awaits_dead_letter()));
+            delivery.finish_parked(&spans, |job| job.awaits == Awaits::DeadLetter);
             self.store(partition, work);
         }
     }

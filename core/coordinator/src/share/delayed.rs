@@ -16,8 +16,8 @@ pub(super) const PAGE: Offset = 64;
 /// The most pages from which one step takes jobs. They are rewritten in one batch.
 const MAX_PAGES: usize = 256;
 /// The memory of a page without its jobs, and of an entry of `last_of_key`.
-const PAGE_BYTES: usize = 144;
-const KEY_BYTES: usize = 32;
+pub(super) const PAGE_BYTES: usize = 144;
+pub(super) const KEY_BYTES: usize = 32;
 
 /// Invariant: a page is not empty, ascends, and is either in `by_due` with its earliest time or in `ripe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -29,8 +29,16 @@ pub(super) struct DelayedRecords {
     /// With order by key, the last job of each key. The due times of a key then ascend.
     last_of_key: Option<BTreeMap<u64, Offset>>,
     len: usize,
+    /// For each page, the bits of the jobs that wait only for a delayed job of their key; and their total.
+    followers: BTreeMap<i64, u64>,
+    follower_count: usize,
     /// The pages that differ from their latest records.
     pub(super) changed: BTreeSet<i64>,
+}
+
+/// The bit of `offset` among those of its page.
+pub(super) const fn bit(offset: Offset) -> u64 {
+    1 << (offset % PAGE)
 }
 
 fn earliest(jobs: &[Job]) -> Option<Timestamp> {
@@ -48,10 +56,25 @@ impl DelayedRecords {
         self.len
     }
 
+    /// The number of jobs that wait only for a delayed job of their key.
+    pub(super) const fn followers(&self) -> usize {
+        self.follower_count
+    }
+
+    pub(super) fn first_follower(&self) -> Option<Offset> {
+        self.followers.first_key_value().map(|(number, bits)| number * PAGE + i64::from(bits.trailing_zeros()))
+    }
+
+    pub(super) fn mark_follower(&mut self, offset: Offset) {
+        let bits = self.followers.entry(offset / PAGE).or_default();
+        self.follower_count += usize::from(*bits & bit(offset) == 0);
+        *bits |= bit(offset);
+    }
+
     /// The approximate memory.
     pub(super) fn bytes(&self) -> usize {
         let keys = self.last_of_key.as_ref().map_or(0, BTreeMap::len);
-        self.len * size_of::<Job>() + self.pages.len() * PAGE_BYTES + keys * KEY_BYTES
+        self.len * size_of::<Job>() + self.pages.len() * PAGE_BYTES + (keys + self.followers.len()) * KEY_BYTES
     }
 
     pub(super) fn page(&self, number: i64) -> Option<&[Job]> {
@@ -60,6 +83,10 @@ impl DelayedRecords {
 
     pub(super) fn first(&self) -> Option<Offset> {
         Some(self.pages.values().next()?.first()?.offset)
+    }
+
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &Job> {
+        self.pages.values().flatten()
     }
 
     pub(super) fn next_due(&self) -> Option<Timestamp> {
@@ -88,6 +115,11 @@ impl DelayedRecords {
         self.len -= jobs.len();
         let result = change(&mut jobs);
         self.len += jobs.len();
+        if let Some(old) = self.followers.remove(&number) {
+            let kept = old & jobs.iter().fold(0, |bits, job| bits | bit(job.offset));
+            self.follower_count -= (old ^ kept).count_ones() as usize;
+            self.followers.extend((kept != 0).then_some((number, kept)));
+        }
         if let Some(due) = earliest(&jobs) {
             jobs.shrink_to_fit();
             self.by_due.insert((due, number));
@@ -155,6 +187,10 @@ impl DelayedRecords {
         let numbers: Vec<i64> = self.pages.keys().copied().filter(|_| is_ordered).collect();
         for number in numbers {
             for (at, job) in self.page(number).unwrap_or_default().to_vec().into_iter().enumerate() {
+                // A job's own time is not stored if it has inherited a later one.
+                if self.due_of_key(job.key) == Some(job.due) {
+                    self.mark_follower(job.offset);
+                }
                 if let Some(due) = self.due_of_key(job.key).filter(|due| *due > job.due) {
                     self.change(number, |jobs| jobs.get_mut(at).into_iter().for_each(|job| job.due = due));
                 }

@@ -7,8 +7,8 @@
 //!                                                          release, lock expiry     reject, delivery limit
 //! ```
 //!
-//! The states in parentheses need the settings of a queue. An offset below `next` that is neither in a run nor delayed
-//! is finished.
+//! The states in parentheses need the settings of a queue. An offset below `next` that is not in a run, delayed or
+//! parked is finished.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use millrace_types::{ErrorCode, Instant, Offset, Timestamp};
 
 use super::keys::Keys;
 use super::leader::Leader;
+use super::locks::Custody;
+use super::parked::{Awaits, ParkedJob};
 use super::queue::{Queue, Rules};
 use crate::request::share::{AckType, Acknowledgement};
 
@@ -79,8 +81,9 @@ pub enum Cause {
 pub(super) struct Lock {
     pub(super) owner: Arc<str>,
     pub(super) until: Instant,
-    /// `None` if the leader's call had no origin.
+    /// `None` if the leader's call had no origin, or if a queue's partition has got another leader since.
     pub(super) response: Option<Response>,
+    pub(super) custody: Custody,
 }
 
 /// The response that brings locked records to their member.
@@ -162,7 +165,34 @@ impl Delivery {
     /// The lowest offset that is not finished: Kafka's share-partition start offset.
     pub(super) fn start(&self) -> Offset {
         let in_flight = self.runs.first().map_or(self.next, |run| run.first);
-        self.queue.delayed.first().map_or(in_flight, |delayed| delayed.min(in_flight))
+        self.queue.delayed.first().into_iter().chain(self.queue.parked.first()).fold(in_flight, Offset::min)
+    }
+
+    /// The number of finished offsets, counted from offset 0.
+    pub(super) fn finished(&self) -> i64 {
+        let Queue { delayed, parked, .. } = &self.queue;
+        self.next - self.in_flight() - (delayed.len() + parked.len() + parked.surplus.len()) as i64
+    }
+
+    /// Forgets the offsets from `end` on, which count as never delivered then.
+    pub(super) fn truncate(&mut self, end: Offset) {
+        self.finish_parked(&[end..=Offset::MAX], |_| true);
+        self.edit(&[end..=Offset::MAX], |_, _| None);
+        self.queue.delayed.truncate(end);
+        self.queue.parked.remove_surplus(&(end..=Offset::MAX));
+        self.queue.ended.contest(&(end..=Offset::MAX));
+        (self.queue.truncated_to, self.has_changed) = (Some(end), true);
+        (self.next, self.queue.log_start) = (self.next.min(end), self.queue.log_start.min(end));
+    }
+
+    /// Adds runs between the others.
+    pub(super) fn insert(&mut self, mut runs: Vec<RecordRun>) {
+        if !runs.is_empty() {
+            runs.append(&mut self.runs);
+            runs.sort_by_key(|run| run.first);
+            runs.into_iter().for_each(|run| self.push(run));
+            self.has_changed = true;
+        }
     }
 
     pub(super) fn in_flight(&self) -> i64 {
@@ -229,6 +259,10 @@ impl Delivery {
 
     /// Frees the records in `spans` that waited for their keys.
     pub(super) fn unblock(&mut self, spans: &[Offsets]) {
+        for span in spans {
+            let free = |job: ParkedJob| Some(ParkedJob { awaits: Awaits::Place, ..job });
+            self.queue.parked.edit(span, |job| job.awaits == Awaits::Key, free);
+        }
         self.edit(spans, |run, _| Some(RecordRun { hold: run.hold.filter(|hold| *hold != RecordState::Key), ..run }));
     }
 
@@ -240,7 +274,7 @@ impl Delivery {
 
     /// Applies all acknowledgements of the owner of `lock`, or none. Offsets that are finished or released already are
     /// ignored, so that acknowledgements whose answer was lost can be repeated. Without a `lock`, the member holds no
-    /// record.
+    /// record. A queue applies the valid ones in any case, since their jobs would otherwise run again.
     pub(super) fn acknowledge(
         &mut self,
         lock: Option<&Lock>,
@@ -248,6 +282,9 @@ impl Delivery {
         all: &[Acknowledgement],
         rules: &Rules,
     ) -> ErrorCode {
+        if let Some(lock) = lock {
+            self.accept_late(&lock.owner, all);
+        }
         let own = |run: &RecordRun| lock.filter(|lock| is_locked_by(run, &lock.owner));
         let is_valid = |one: &Acknowledgement| {
             let is_done = |run: &RecordRun| match one.ack {
@@ -255,12 +292,16 @@ impl Delivery {
                 AckType::Reject => run.awaits_dead_letter(),
                 AckType::Finish | AckType::Renew => false,
             };
+            let mut parked = self.queue.parked.within(one.offsets.clone());
+            let is_rejected = |job: &ParkedJob| one.ack == AckType::Reject && job.awaits == Awaits::DeadLetter;
             *one.offsets.end() < self.next
                 && !self.queue.delayed.overlaps(&one.offsets)
+                && (one.ack == AckType::Release || parked.all(is_rejected))
                 && self.overlapping(&one.offsets).all(|run| own(run).is_some() || is_done(run))
         };
-        if !all.iter().all(is_valid) {
-            return ErrorCode::InvalidRecordState;
+        let result = if all.iter().all(is_valid) { ErrorCode::None } else { ErrorCode::InvalidRecordState };
+        if result != ErrorCode::None && !rules.settings.is_queue {
+            return result;
         }
         let spans: Vec<Offsets> = all.iter().map(|one| one.offsets.clone()).collect();
         let mut given_up = 0;
@@ -269,16 +310,17 @@ impl Delivery {
             Some((_, AckType::Finish)) => None,
             Some((_, AckType::Reject)) => run.given_up(Cause::Rejected, rules, &mut given_up),
             Some((_, AckType::Release)) => run.released(rules, &mut given_up),
-            Some((new, AckType::Renew)) => {
-                Some(RecordRun { lock: run.lock.map(|old| Lock { until: new.until, ..old }), ..run })
-            }
+            Some((new, AckType::Renew)) => Some(RecordRun { lock: run.lock.map(|old| old.renewed(new, rules)), ..run }),
         });
         self.queue.given_up += given_up;
-        ErrorCode::None
+        result
     }
 
     /// Releases the records whose lock `is_over`.
     pub(super) fn release(&mut self, rules: &Rules, is_over: impl Fn(&Lock) -> bool) {
+        if rules.settings.is_queue {
+            self.lapse(&is_over);
+        }
         let mut given_up = 0;
         self.edit(&[0..=Offset::MAX], |run, _| {
             if run.lock.as_ref().is_some_and(&is_over) { run.released(rules, &mut given_up) } else { Some(run) }

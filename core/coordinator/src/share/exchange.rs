@@ -7,8 +7,9 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
 use super::acquire::FetchLimit;
-use super::delivery::{Lock, Response};
+use super::delivery::{Delivery, Lock, Response};
 use super::leader::Leader;
+use super::locks::Custody;
 use super::queue::Rules;
 use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups, Wait};
 use crate::request::share::{PartitionExchange, ShareCall, ShareOrigin};
@@ -30,12 +31,15 @@ impl ShareGroups {
                 let until = work.env.now.instant.after(work.settings.lock_duration);
                 let response = origin.map(|origin| Response { connection: origin.connection, number: origin.response });
                 let demand = FetchLimit {
-                    lock: Lock { owner: member, until, response },
+                    lock: Lock { owner: member, until, response, custody: Custody::new(work.env.now.instant) },
                     wanted: i64::from(max_records),
                     is_exact,
                     has_records: false,
                     holds_suspects: false,
                     delivery_limit: work.settings.delivery_limit,
+                    granted: 0,
+                    turn: None,
+                    patience: 0,
                 };
                 let answer = group.exchange(&partitions, origin, closes, demand, work);
                 work.env.out.reply(token, GroupResponse::Share(ShareResponse::Call(answer)));
@@ -43,11 +47,10 @@ impl ShareGroups {
             ShareCall::Wait { member, broker, timeout, seen } => {
                 group.wait((member, broker), Wait { token, seen }, timeout, work);
             }
-            ShareCall::CountJobs => {
-                let counts =
-                    group.partitions.iter().map(|(at, delivery)| delivery.job_counts(*at, &work.rules())).collect();
-                work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
-            }
+            ShareCall::CountJobs => group.count_jobs(token, work),
+            ShareCall::Purge { ends, epochs } => group.purge(token, &ends, &epochs, work),
+            ShareCall::Lease(call) => group.lease(token, &call, work),
+            ShareCall::RetryNow => group.retry_now(token, work),
         });
         if handled.is_none() {
             env.out.reply(token, GroupResponse::Failed(ErrorCode::GroupIdNotFound));
@@ -66,6 +69,10 @@ impl ShareGroups {
                 GroupDeadline::Session(member) => group.expire_member(&member, work),
                 GroupDeadline::DeadLetters(_) => {}
                 GroupDeadline::Records(partition) => {
+                    group.reclaim_buffers(partition, work);
+                    if let Some(delivery) = group.partitions.get_mut(&partition).filter(|_| work.settings.is_queue) {
+                        delivery.prolong(&work.rules(), |member| group.members.get(member)?.last_beat);
+                    }
                     group.release(partition, work, |lock, _| lock.until <= now);
                     group.set_timer(partition, work);
                 }
@@ -90,10 +97,33 @@ fn ends_with_session(held: &Lock, caller: &Lock) -> bool {
     held.owner == caller.owner && both.is_none_or(|(held, closed)| held.connection == closed.connection)
 }
 
+impl Delivery {
+    /// Acquires records for a member, and notes them and the next position in `result`.
+    fn serve(
+        &mut self,
+        request: &PartitionExchange,
+        demand: &mut FetchLimit,
+        result: &mut PartitionExchanged,
+        rules: &Rules,
+    ) {
+        self.advance(rules);
+        let yields = demand.turn.is_some_and(|turn| turn != request.partition);
+        if let Some(offer) = &request.offer {
+            let reserved = if yields { std::mem::take(&mut demand.wanted) } else { 0 };
+            result.acquired = self.acquire(offer, request.log_start, demand, rules);
+            demand.wanted += reserved;
+        }
+        // The leader would offer the free jobs again at once.
+        let is_refused = demand.patience > 0 && (yields || demand.granted == 0) && self.first_available().is_some();
+        let withholds = is_refused || self.withholds(demand);
+        result.position = if withholds { SharePosition::Withheld } else { self.position(rules) };
+    }
+}
+
 impl ShareGroup {
     /// Applies the acknowledgements of all partitions, then releases or acquires records.
     ///
-    /// Only members acquire records. An empty group therefore stays at the offsets that an administrator gives it.
+    /// Only workers acquire records. An unused group therefore stays at the offsets that an administrator gives it.
     fn exchange(
         &mut self,
         requests: &[PartitionExchange],
@@ -103,12 +133,24 @@ impl ShareGroup {
         work: &mut ShareContext<'_, '_>,
     ) -> ShareAnswer {
         let (lock, limit) = (demand.lock.clone(), demand.delivery_limit);
-        let is_member = self.members.contains_key(&lock.owner);
-        let settled: Vec<_> = requests.iter().map(|request| self.settle(request, &lock, origin, work)).collect();
+        let is_member = self.is_worker(&lock.owner, work.settings.is_queue);
+        let (is_queue, now) = (work.settings.is_queue, work.env.now.instant);
+        let (is_paced, is_cut) = (is_queue && demand.wanted > 0, origin.is_some_and(|origin| origin.is_cut));
+        if is_queue {
+            self.measure(&lock.owner, requests, &work.rules());
+        }
+        if is_queue && closes {
+            self.note_end(|held| ends_with_session(held, &lock));
+        }
+        let settle = |request| self.settle(request, &demand, origin, closes && !is_cut, work);
+        let settled: Vec<_> = requests.iter().map(settle).collect();
+        if is_paced {
+            self.ration(&mut demand, &work.rules());
+        }
         // A caller without an origin does not know the position `Withheld`.
         let mut named = requests.iter().filter_map(|request| self.partitions.get(&request.partition));
         demand.holds_suspects = origin.is_some()
-            && named.any(|delivery| delivery.has_last_delivery(limit))
+            && (is_queue || named.any(|delivery| delivery.has_last_delivery(limit)))
             && self.partitions.values().any(|delivery| delivery.has_given_suspects(&lock.owner, limit));
         let mut results = Vec::with_capacity(requests.len());
         for (request, (acknowledged, stop)) in requests.iter().zip(settled) {
@@ -117,44 +159,52 @@ impl ShareGroup {
             match self.partitions.get_mut(&request.partition) {
                 Some(delivery) if closes && stop != Some(SharePosition::Fenced) => {
                     let rules = delivery.configure(work.rules());
-                    if !(origin.is_some_and(|origin| origin.is_cut) && rules.awaits_lost_workers()) {
-                        delivery.release(&rules, |held| ends_with_session(held, &lock));
+                    let ends = |held: &Lock| ends_with_session(held, &lock);
+                    match is_cut {
+                        true if rules.awaits_lost_workers() => {}
+                        true if is_queue && is_member => delivery.note_cut(&rules, ends),
+                        _ => delivery.release(&rules, ends),
                     }
                 }
                 Some(delivery) if is_member && stop.is_none() => {
                     let rules = delivery.configure(work.rules());
-                    delivery.advance(&rules);
-                    if let Some(offer) = &request.offer {
-                        result.acquired = delivery.acquire(offer, request.log_start, &mut demand, &rules);
+                    if demand.granted > 0 {
+                        delivery.queue.portion = demand.granted.max(self.members.len() as i64);
                     }
-                    let withholds = delivery.withholds(&demand);
-                    result.position = if withholds { SharePosition::Withheld } else { delivery.position(&rules) };
-                    let is_queue = rules.settings.is_ordered
+                    delivery.serve(request, &mut demand, &mut result, &rules);
+                    let has_plan = is_queue
+                        || delivery.queue.parked.first().is_some()
+                        || rules.settings.is_ordered
                         || !rules.settings.backoff.is_zero()
                         || delivery.queue.delayed.len() > 0
                         || work.env.catalog.is_scheduled(request.partition.topic);
-                    result.plan = is_queue.then(|| delivery.plan(&lock.owner, &rules));
+                    result.plan = has_plan.then(|| delivery.plan(&lock.owner, demand.patience, &rules));
                 }
                 _ => {}
             }
             self.store(request.partition, work);
             results.push(result);
         }
+        if is_paced {
+            self.take_turns(&demand, requests, &results, now);
+        }
         ShareAnswer(results)
     }
 
     /// Applies the acknowledgements of one partition, and follows its leader. Returns their result, and the position if
-    /// the caller may deliver nothing.
+    /// the caller may deliver nothing. A member that `quits` ends its session itself.
     fn settle(
         &mut self,
         request: &PartitionExchange,
-        lock: &Lock,
+        demand: &FetchLimit,
         origin: Option<ShareOrigin>,
+        quits: bool,
         work: &mut ShareContext<'_, '_>,
     ) -> (ErrorCode, Option<SharePosition>) {
+        let lock = &demand.lock;
         let (partition, has_acks) = (request.partition, !request.acknowledgements.is_empty());
         let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
-        if self.members.contains_key(&lock.owner) && !self.partitions.contains_key(&partition) {
+        if self.is_worker(&lock.owner, work.settings.is_queue) && !self.partitions.contains_key(&partition) {
             let catalog = work.env.catalog;
             let may_begin = catalog.topic_name(partition.topic).is_some_and(|name| !catalog.awaits_offsets(&name));
             match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
@@ -173,6 +223,9 @@ impl ShareGroup {
         // Each process numbers its connections anew.
         let sender = holder.filter(|_| origin.map(|origin| origin.process) == delivery.leader.process);
         delivery.take_back(|held| sender.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
+        if quits && rules.settings.is_queue && sender.is_some() {
+            delivery.spare(lock, &request.acknowledgements, &rules);
+        }
         if request.renews() && !work.settings.may_renew {
             error = ErrorCode::InvalidRecordState;
         } else if has_acks {
@@ -182,7 +235,11 @@ impl ShareGroup {
         if holder.is_none() && error != ErrorCode::None {
             error = ErrorCode::NotLeaderOrFollower;
         }
-        (error, delivery.follow(request, origin.map(|origin| origin.process), &rules).err())
+        let stop = delivery.follow(request, origin.map(|origin| origin.process), &rules).err();
+        if rules.settings.is_queue && demand.wanted > 0 && stop.is_none() {
+            delivery.note_fetch(lock, &rules);
+        }
+        (error, stop)
     }
 
     /// Releases the records of `partition` whose lock `is_over`.
@@ -210,7 +267,7 @@ impl ShareGroup {
         if self.waits.len() >= MAX_WAITS {
             return work.env.out.reply(wait.token, GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
         }
-        let is_over = self.members.contains_key(&key.0)
+        let is_over = self.is_worker(&key.0, work.settings.is_queue)
             && wait.seen.iter().any(|(partition, seen)| has_changes(*seen, self.position(partition, work)));
         self.waits.insert(key.clone(), wait);
         if is_over {
@@ -236,7 +293,7 @@ impl ShareGroup {
         let position = self.position(&partition, work);
         let is_over = |((member, _), wait): &(&(Arc<str>, BrokerId), &Wait)| {
             wait.seen.get(&partition).is_some_and(|seen| has_changes(*seen, position))
-                && self.members.contains_key(member)
+                && self.is_worker(member, work.settings.is_queue)
         };
         for key in self.waits.iter().filter(is_over).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.end_wait(key, work);

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use millrace_types::Offset;
-
 use super::delivery::{Delivery, RecordRun, RecordState};
 use super::leader::Leader;
+use super::parked::Awaits;
 use super::queue::Rules;
 use crate::request::share::PartitionExchange;
 use crate::state::SharePosition;
@@ -62,17 +61,22 @@ impl Delivery {
             if end < self.next {
                 let (partition, from) = (request.partition, self.next);
                 tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
-                self.edit(&[end..=Offset::MAX], |_, _| None);
-                self.queue.delayed.truncate(end);
-                self.next = end;
+                self.truncate(end);
             }
             let (epochs, nonces) = (newest(&request.epochs), newest(&request.nonces));
             self.replace_leader(Leader { epoch, process, epochs, nonces, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
+            let finished = self.finished();
+            if request.log_start > self.queue.log_start {
+                let from = std::mem::replace(&mut self.queue.log_start, request.log_start);
+                self.finish_parked(&[from..=request.log_start - 1], |job| job.awaits != Awaits::DeadLetter);
+                self.queue.parked.remove_surplus(&(0..=request.log_start - 1));
+            }
             self.edit(&[0..=request.log_start - 1], |run, _| run.removed(rules));
             self.queue.delayed.remove_below(request.log_start);
             self.pass(request.log_start);
+            self.count_lost(finished, rules);
         }
         if let Some(lost) = self.queue.keys.as_ref().and_then(|keys| keys.lost.filter(|at| *at == keys.known_to)) {
             self.edit(&[lost..=lost], |run, _| run.removed(rules));
@@ -81,10 +85,20 @@ impl Delivery {
         Ok(())
     }
 
+    /// Counts the offsets as lost that were finished since their number was `finished`.
+    pub(super) fn count_lost(&mut self, finished: i64, rules: &Rules) {
+        if rules.settings.is_queue {
+            self.queue.lost = self.queue.lost.saturating_add(self.finished() - finished);
+        }
+    }
+
     /// Clients do not acknowledge records of a previous leader, and that leader may have died before it sent them. So
-    /// its locks end, and their deliveries do not count.
-    fn replace_leader(&mut self, leader: Leader, rules: &Rules) {
-        if leader.epoch != self.leader.epoch || self.leader.process.is_some() {
+    /// its locks end, and their deliveries do not count. In a queue they stay until their workers call the new leader.
+    pub(super) fn replace_leader(&mut self, leader: Leader, rules: &Rules) {
+        let is_other = leader.epoch != self.leader.epoch || self.leader.process.is_some();
+        if is_other && rules.settings.is_queue && self.leader.epoch != 0 {
+            self.locks_mut().filter(|lock| !lock.is_confirmed()).for_each(|lock| lock.response = None);
+        } else if is_other {
             self.take_back(|_| true, |lock| rules.awaits_lost_workers().then(|| rules.hold_until(lock.until)));
         }
         (self.leader, self.has_changed) = (leader, true);

@@ -1,5 +1,5 @@
-//! The keys of the records in flight, for a group with order by key. They are not stored: a new coordinator has them
-//! read from the partition again.
+//! The keys of the parked jobs and the records in flight, for a group with order by key. The latter are not stored: a
+//! new coordinator has them read from the partition again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,10 @@ use millrace_types::Offset;
 use super::delivery::Offsets;
 use crate::request::share::Job;
 
-/// Invariant: both indexes have the same pairs, those of the records in flight below `known_to` that have a key.
+/// The memory of a record with a key.
+pub(super) const KEY_BYTES: usize = 64;
+
+/// Invariant: both indexes have the same pairs, those of the parked jobs and the records in flight below `known_to`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Keys {
     by_offset: BTreeMap<Offset, u64>,
@@ -23,7 +26,11 @@ pub(super) struct Keys {
 impl Keys {
     /// The approximate memory.
     pub(super) fn bytes(&self) -> usize {
-        self.by_offset.len() * 64
+        self.by_offset.len() * KEY_BYTES
+    }
+
+    pub(super) fn of(&self, offset: Offset) -> u64 {
+        self.by_offset.get(&offset).copied().unwrap_or(Job::NO_KEY)
     }
 
     /// Adds a record in flight, and returns whether it is the first of its key.

@@ -8,6 +8,7 @@ use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, TopicId};
 use siphasher::sip::SipHasher13;
 
@@ -69,6 +70,7 @@ impl ShareGroup {
         if request.epoch < 0 {
             // The member keeps its locks. Clients send their last acknowledgements while they leave, and the end of the
             // share session releases the rest.
+            self.note_leave(id, &work.rules());
             self.set_member(id, None, work);
             return Ok(ConsumerHeartbeatResult {
                 member_id: id.clone(),
@@ -98,7 +100,9 @@ impl ShareGroup {
         }
         let session_end = work.env.now.instant.after(work.settings.session_timeout);
         work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), session_end);
-        self.members.entry(id.clone()).and_modify(|member| member.epoch = self.epoch);
+        if let Some(member) = self.members.get_mut(id) {
+            (member.epoch, member.last_beat) = (self.epoch, Some(work.env.now.instant));
+        }
         // Clients send their subscription again after an error or a timeout, when they may have missed an assignment.
         let tells = request.epoch != self.epoch || request.topics.is_some();
         Ok(ConsumerHeartbeatResult {
@@ -131,6 +135,7 @@ impl ShareGroup {
     /// Removes a member whose session has ended, and releases its records.
     pub(super) fn expire_member(&mut self, id: &Arc<str>, work: &mut ShareContext<'_, '_>) {
         self.set_member(id, None, work);
+        self.note_end(|lock| lock.owner == *id);
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
             self.release(partition, work, |lock, rules| lock.owner == *id && !rules.awaits_lost_workers());
         }
@@ -144,13 +149,25 @@ impl ShareGroup {
             hasher.write(id.0.as_bytes());
             hasher.write(&partitions.to_be_bytes());
         }
+        if self.is_queue {
+            hasher.write(&[1]);
+        }
         hasher.finish().cast_signed()
+    }
+
+    /// Whether each member gets all partitions (queues Q9). A busy worker would otherwise hold up those that it has.
+    #[mutation(DealOutQueue => false)]
+    fn shares_all(&self) -> bool {
+        self.is_queue
     }
 
     /// The partitions of the member `id`.
     fn assignment(&self, id: &str, catalog: &dyn Catalog) -> Assignment {
         let assign = |name: &Arc<str>| {
             let topic = catalog.public_topic(name)?;
+            if self.shares_all() {
+                return deal(topic, 0, 1);
+            }
             let subscribers = self.members.iter().filter(|(_, member)| member.value.topics.contains(name));
             deal(topic, subscribers.clone().position(|(other, _)| &**other == id)?, subscribers.count())
         };
@@ -170,7 +187,8 @@ impl ShareGroup {
         {
             for (rank, at) in members.iter().enumerate() {
                 if let Some(assignment) = all.get_mut(*at) {
-                    assignment.extend(deal(topic, rank, members.len()));
+                    let (rank, subscribers) = if self.shares_all() { (0, 1) } else { (rank, members.len()) };
+                    assignment.extend(deal(topic, rank, subscribers));
                 }
             }
         }

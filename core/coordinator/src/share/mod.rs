@@ -8,12 +8,16 @@
 //!   and `follow` follows the partition from the log of one `leader` to the next.
 //! - `queue` adds the rules of job queues: `delayed` holds the jobs that are not due, and `keys` the order by key.
 //!   `dead_letters` has the dead letters written.
+//! - `pace` and `locks` have a queue's rules for workers. `parking` moves waiting jobs into the pages of `parked`, and
+//!   `surplus` has the delayed jobs beyond the memory. `tending` counts and purges jobs.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
-//! - `admin` describes, resets and deletes groups. `imported` takes over start offsets from another cluster.
+//! - `admin` describes, resets and deletes groups. `imported` takes over the state that is `carried` here.
 //! - `record` is the format in the log, and `changes` writes and replays it.
 
 mod acquire;
 mod admin;
+mod backlog;
+mod carried;
 mod changes;
 mod codec;
 mod dead_letters;
@@ -24,9 +28,16 @@ mod follow;
 mod imported;
 mod keys;
 mod leader;
+mod lease;
+mod locks;
 mod members;
+mod pace;
+mod parked;
+mod parking;
 mod queue;
 mod record;
+mod surplus;
+mod tending;
 #[cfg(test)]
 mod tests;
 mod work;
@@ -81,6 +92,9 @@ struct ShareGroup {
     topics_hash: i64,
     /// The version of the cluster metadata with which `topics_hash` was last compared.
     compared_version: Option<i64>,
+    is_queue: bool,
+    /// A job has outlasted a lock, so no worker gets a buffer until this time.
+    slow_until: Instant,
     members: BTreeMap<Arc<str>, Member>,
     partitions: BTreeMap<TopicPartition, Delivery>,
     /// The calls that wait for records, by member and calling broker.
@@ -89,11 +103,13 @@ struct ShareGroup {
     charges: Option<Charges>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Member {
     value: MemberValue,
     /// The epoch of the member's last response. It is not stored, and only shown to administrators.
     epoch: i32,
+    last_beat: Option<Instant>,
+    pace: pace::Pace,
 }
 
 #[derive(Debug)]

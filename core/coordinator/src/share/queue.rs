@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Now, Offset, Timestamp, TopicPartition};
+use millrace_types::{Instant, Now, Offset, Timestamp};
 
 use super::delayed::DelayedRecords;
 use super::delivery::{Delivery, Offsets, RecordRun, RecordState};
-use super::keys::Keys;
+use super::keys::{KEY_BYTES, Keys};
+use super::locks::EndedLocks;
+use super::parked::{Awaits, Parked};
 use crate::config::ShareSettings;
 use crate::request::share::{Job, Offer, QueueOffer};
-use crate::response::share::{JobCounts, ReadPlan};
+use crate::response::share::ReadPlan;
 use crate::state::{DelayCapacity, SharePosition};
 
 /// The most ranges of a plan. Competing members take the first ones, so it has more than one member wants.
@@ -23,7 +25,7 @@ const MAX_RANGES: usize = 128;
 const MIN_FRESH: i64 = 64;
 /// The delayed jobs that a partition may have even without memory, so that one large queue does not stop all others.
 /// Its leader takes new ones up to half this number.
-const OWN_DELAYED: usize = 512;
+pub(super) const OWN_DELAYED: usize = 512;
 /// The longest wait for a due time. The wall clock may jump meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
@@ -32,7 +34,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 pub struct QueueStats {
     /// The number of delayed jobs.
     pub delayed: usize,
-    /// Their memory.
+    /// Their memory, and that of the parked jobs.
     pub delayed_bytes: usize,
     /// The number of jobs that await their dead letters.
     pub awaiting_dead_letters: usize,
@@ -52,6 +54,8 @@ pub(super) struct Rules {
     pub(super) delay_capacity: DelayCapacity,
     /// Whether [`OWN_DELAYED`] applies. It ends far above the pool's size, because many small queues add up.
     pub(super) spares_small_queues: bool,
+    /// Whether there is memory for more parked jobs.
+    pub(super) may_park: bool,
 }
 
 /// The part of a delivery state that only queues use.
@@ -61,6 +65,24 @@ pub(super) struct Queue {
     pub(super) is_ordered: bool,
     pub(super) has_dead_letters: bool,
     pub(super) delayed: DelayedRecords,
+    pub(super) parked: Parked,
+    pub(super) ended: EndedLocks,
+    /// How many due retries come into flight together.
+    pub(super) portion: i64,
+    /// Whether no new job was delivered since the last portion.
+    pub(super) is_turn_of_new_jobs: bool,
+    /// The first and the longest back-off that the waiting jobs were last compared with.
+    pub(super) backoffs: Option<(Duration, Duration)>,
+    /// The time of the last delivery.
+    pub(super) served_at: Instant,
+    /// The last fetch that has left a worker without any job.
+    pub(super) idle_at: Option<Instant>,
+    /// A log start below which only dead jobs are parked.
+    pub(super) log_start: Offset,
+    /// The offset to which the state was truncated since its latest record.
+    pub(super) truncated_to: Option<Offset>,
+    /// The number of unfinished offsets that have vanished from the log.
+    pub(super) lost: i64,
     /// `None` without order by key.
     pub(super) keys: Option<Keys>,
     /// If there was no memory for the delayed job at `next`, the time at which it is due.
@@ -75,14 +97,20 @@ pub(super) struct Queue {
     pub(super) counted: QueueStats,
     /// The memory that is charged for the records in flight and their keys.
     pub(super) charged: usize,
+    /// The last fetch for a worker that is no member.
+    pub(super) taken_at: Option<Instant>,
 }
 
 impl Rules {
+    fn pause(&self, count: i16) -> Duration {
+        let ShareSettings { backoff, max_backoff, .. } = self.settings;
+        backoff.saturating_mul(1 << (count - 1).clamp(0, 31)).min(max_backoff.max(backoff))
+    }
+
     /// The pause after the delivery number `count` has failed (queues Q3).
     #[mutation(RetryAtOnce => None)]
     pub(super) fn backoff(&self, count: i16) -> Option<RecordState> {
-        let ShareSettings { backoff, max_backoff, .. } = self.settings;
-        let pause = backoff.saturating_mul(1 << (count - 1).clamp(0, 31)).min(max_backoff.max(backoff));
+        let pause = self.pause(count);
         let millis = Timestamp::try_from(pause.as_millis()).ok().filter(|millis| *millis > 0)?;
         Some(RecordState::Backoff(self.now.instant.after(pause), self.now.wall.saturating_add(millis)))
     }
@@ -92,6 +120,11 @@ impl Rules {
     #[mutation(OvertakeLostWorker => false)]
     pub(super) fn awaits_lost_workers(&self) -> bool {
         self.settings.is_ordered
+    }
+
+    /// Whether delayed jobs without memory are passed. With order by key, later jobs depend on their keys.
+    const fn allows_surplus(&self) -> bool {
+        self.settings.is_queue && !self.settings.is_ordered && self.spares_small_queues
     }
 
     pub(super) fn hold_until(&self, end: Instant) -> RecordState {
@@ -127,6 +160,7 @@ impl Delivery {
             (self.queue.is_ordered, self.queue.has_dead_letters) = wanted;
             (self.known_at, self.has_changed) = (rules.version, true);
             if !self.queue.has_dead_letters {
+                self.finish_parked(&[0..=Offset::MAX], |job| job.awaits == Awaits::DeadLetter);
                 self.edit(&[0..=Offset::MAX], |run, _| Some(run).filter(|run| !run.awaits_dead_letter()));
             }
         }
@@ -144,14 +178,20 @@ impl Delivery {
                     |run: &RecordRun| if run.is_free() && run.count == 0 { Some(RecordState::Key) } else { run.hold };
                 self.edit(&[keys.known_to..=Offset::MAX], |run, _| Some(RecordRun { hold: hold(&run), ..run }));
                 self.queue.keys = Some(keys);
+                self.index_parked();
             }
         }
-        let has_memory = self.has_memory(&rules);
+        let backoffs = Some((rules.settings.backoff, rules.settings.max_backoff));
+        if rules.settings.is_queue && self.queue.backoffs != backoffs && is_current(rules.version, self) {
+            (self.queue.backoffs, self.known_at) = (backoffs, rules.version);
+            self.shorten_backoffs(&rules, |count| rules.pause(count));
+        }
+        let has_memory = self.has_memory(&rules) || rules.allows_surplus();
         self.queue.lacks_memory.take_if(|due| has_memory || *due <= rules.now.wall);
         rules
     }
 
-    /// Ends the back-offs that are over, and puts due jobs in flight as far as there is room.
+    /// Ends the back-offs that are over, parks the jobs that wait, and puts due jobs in flight as far as there is room.
     pub(super) fn advance(&mut self, rules: &Rules) {
         let is_over =
             |run: &RecordRun| matches!(run.hold, Some(RecordState::Backoff(until, _)) if until <= rules.now.instant);
@@ -160,21 +200,20 @@ impl Delivery {
                 Some(if is_over(&run) { RecordRun { hold: None, ..run } } else { run })
             });
         }
+        self.park(rules);
+        self.recall(rules);
+        self.has_changed |= self.queue.parked.surplus.begin_reading(rules.now.wall);
         if self.queue.delayed.next_due().is_none_or(|due| due > rules.now.wall) {
             return;
         }
         let due = self.queue.delayed.take_due(rules.now.wall, usize::try_from(self.room(rules)).unwrap_or(0));
-        if !due.is_empty() {
-            let mut runs: Vec<RecordRun> = due.into_iter().map(|job| self.enter(job)).collect();
-            runs.append(&mut self.runs);
-            runs.sort_by_key(|run| run.first);
-            runs.into_iter().for_each(|run| self.push(run));
-            self.has_changed = true;
-        }
+        let runs = due.into_iter().map(|job| self.enter(job)).collect();
+        self.insert(runs);
+        self.park(rules);
     }
 
     /// Returns the run of a job that comes into flight.
-    fn enter(&mut self, job: Job) -> RecordRun {
+    pub(super) fn enter(&mut self, job: Job) -> RecordRun {
         let is_free =
             self.queue.keys.as_mut().is_none_or(|keys| job.offset < keys.known_to && keys.add(job.offset, job.key));
         RecordRun::fresh(job.offset, job.offset, (!is_free).then_some(RecordState::Key))
@@ -192,6 +231,7 @@ impl Delivery {
             _ => Some(run.lock.as_ref()?.until),
         };
         let due = self.queue.delayed.next_due().filter(|_| self.room(rules) > 0);
+        let due = due.into_iter().chain(self.next_recall(rules)).chain(self.queue.parked.surplus.next_due());
         self.runs.iter().filter_map(end).chain(due.map(|due| rules.instant_of(due, MAX_SLEEP))).min()
     }
 
@@ -204,7 +244,7 @@ impl Delivery {
     }
 
     /// Whether new records must wait. The backlog of a key is admitted in portions, and not after each of its jobs.
-    fn is_full(&self, rules: &Rules) -> bool {
+    pub(super) fn is_full(&self, rules: &Rules) -> bool {
         let (room, limit) = (self.room(rules), rules.settings.max_locks);
         room <= 0 || (room < limit / 32 && self.count(|run| run.hold == Some(RecordState::Key)) > limit / 2)
     }
@@ -213,9 +253,14 @@ impl Delivery {
         !self.is_full(rules) && self.queue.lacks_memory.is_none() && self.unknown_keys() == Ok(None)
     }
 
+    /// The first offset below `next` whose key or due time the leader is to read.
+    fn first_to_inspect(&self, rules: &Rules) -> Option<Offset> {
+        self.unknown_keys().ok().flatten().or_else(|| self.wanted_surplus(rules).next())
+    }
+
     /// The lowest offset that the next offer should have.
     pub(super) fn position(&self, rules: &Rules) -> SharePosition {
-        let in_flight = self.first_available().into_iter().chain(self.unknown_keys().ok().flatten()).min();
+        let in_flight = self.first_available().into_iter().chain(self.first_to_inspect(rules)).min();
         in_flight
             .or_else(|| self.may_admit(rules).then_some(self.next))
             .map_or(SharePosition::Blocked, SharePosition::At)
@@ -223,27 +268,29 @@ impl Delivery {
 
     /// Lists the free records, those with unknown keys, and new ones. It also lists the successors of the jobs that
     /// `member` holds, so that one call can finish a job and acquire the next one of its key.
-    pub(super) fn plan(&self, member: &str, rules: &Rules) -> ReadPlan {
+    pub(super) fn plan(&self, member: &str, patience: u8, rules: &Rules) -> ReadPlan {
         let inspect_from = self.unknown_keys().ok().flatten().unwrap_or(self.next);
         let from = |run: &RecordRun| if run.is_free() { run.first } else { run.first.max(inspect_from) };
         let wanted = self.runs.iter().map(|run| from(run)..=run.last).filter(|offsets| !offsets.is_empty());
         let fresh =
             self.may_admit(rules).then(|| self.next..=self.next.saturating_add(self.room(rules).max(MIN_FRESH) - 1));
-        let held = || self.runs.iter().filter(|run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member));
+        let held = || self.held_by(member);
         let successors =
             self.queue.keys.iter().flat_map(|keys| held().flat_map(|run| keys.successors(run.first..=run.last)));
         let mut successors = successors.take(MAX_RANGES / 4).peekable();
-        let awaits_member = successors.peek().is_some();
+        let awaits_member = successors.peek().is_some() || patience > 0;
         let mut ranges: Vec<Offsets> = wanted.chain(fresh).take(MAX_RANGES).collect();
         let successors: Vec<Offsets> = successors.filter(|at| !covers(&ranges, *at)).map(|at| at..=at).collect();
         ranges.extend(successors);
+        ranges.extend(self.wanted_surplus(rules).map(|at| at..=at));
         ranges.sort_by_key(|range| *range.start());
         ReadPlan {
             ranges,
-            inspect_from,
+            inspect_from: self.first_to_inspect(rules).unwrap_or(self.next),
             needs_keys: self.queue.is_ordered,
             room: self.delay_capacity(rules),
             awaits_member,
+            patience,
         }
     }
 
@@ -253,7 +300,7 @@ impl Delivery {
     }
 
     /// The room for the delayed jobs of this partition.
-    fn delay_capacity(&self, rules: &Rules) -> DelayCapacity {
+    pub(super) fn delay_capacity(&self, rules: &Rules) -> DelayCapacity {
         match rules.delay_capacity {
             _ if self.queue.lacks_memory.is_some() => DelayCapacity::Full,
             DelayCapacity::Scarce | DelayCapacity::Full if self.queue.delayed.len() >= OWN_DELAYED / 2 => {
@@ -303,7 +350,8 @@ impl Delivery {
         if !is_inspected || !self.may_admit(rules) {
             return;
         }
-        let (end, mut room, mut free) = (offer.read_end(self.next), self.room(rules), self.count(RecordRun::is_free));
+        let (end, mut room) = (offer.read_end(self.next), self.room(rules));
+        let mut free = self.count(|run| run.is_free() && (run.count == 0 || !rules.settings.is_queue));
         for batch in offer.batches.iter().take_while(|batch| *batch.start() < end) {
             if free >= wanted {
                 return;
@@ -314,11 +362,17 @@ impl Delivery {
                 if let Some(due) =
                     self.queue.delayed.due_of_key(job.key).max(Some(job.due).filter(|due| *due > rules.now.wall))
                 {
-                    if !self.has_memory(rules) {
+                    if self.has_memory(rules) {
+                        self.queue.delayed.push(job);
+                        if job.due <= rules.now.wall {
+                            self.queue.delayed.mark_follower(offset);
+                        }
+                    } else if rules.allows_surplus() {
+                        self.add_surplus(job);
+                    } else {
                         self.queue.lacks_memory = Some(due);
                         return;
                     }
-                    self.queue.delayed.push(job);
                 } else if room > 0 {
                     let run = self.enter(job);
                     (room, free) = (room - 1, free + i64::from(run.is_free()));
@@ -332,31 +386,24 @@ impl Delivery {
         self.pass(end);
     }
 
-    pub(super) fn job_counts(&self, partition: TopicPartition, rules: &Rules) -> JobCounts {
-        let backoff =
-            |run: &RecordRun| if let Some(RecordState::Backoff(_, due)) = run.hold { Some(due) } else { None };
-        JobCounts {
-            partition,
-            next: self.next,
-            free: self.count(RecordRun::is_free),
-            blocked: self.count(|run| run.hold == Some(RecordState::Key)),
-            delayed: i64::try_from(self.queue.delayed.len()).unwrap_or(i64::MAX),
-            running: self.count(|run| run.lock.is_some()),
-            retrying: self.count(|run| backoff(run).is_some()),
-            dead: self.count(RecordRun::awaits_dead_letter),
-            next_due: self.runs.iter().filter_map(backoff).chain(self.queue.delayed.next_due()).min(),
-            is_full: self.is_full(rules),
-            room: self.delay_capacity(rules),
-            problem: self.queue.problem.clone().filter(|_| self.runs.iter().any(RecordRun::awaits_dead_letter)),
-        }
+    /// The memory for the keys of the records in flight, and for those of the parked jobs.
+    pub(super) fn key_bytes(&self) -> (usize, usize) {
+        let all = self.queue.keys.as_ref().map_or(0, Keys::bytes);
+        let parked = all.min(self.queue.parked.len() * KEY_BYTES);
+        (all - parked, parked)
     }
 
     /// Brings this partition's part of the shard's statistics up to date.
     pub(super) fn report(&mut self, all: &mut QueueStats) {
-        let awaiting_dead_letters = usize::try_from(self.count(RecordRun::awaits_dead_letter)).unwrap_or(0);
-        let Queue { delayed, given_up, counted, .. } = &mut self.queue;
-        let new =
-            QueueStats { delayed: delayed.len(), delayed_bytes: delayed.bytes(), awaiting_dead_letters, ..*counted };
+        let dead = usize::try_from(self.count(RecordRun::awaits_dead_letter)).unwrap_or(0);
+        let (_, keys) = self.key_bytes();
+        let Queue { delayed, parked, given_up, counted, .. } = &mut self.queue;
+        let new = QueueStats {
+            delayed: delayed.len() + parked.surplus.len(),
+            delayed_bytes: delayed.bytes() + parked.bytes() + keys,
+            awaiting_dead_letters: dead + parked.count(Awaits::DeadLetter),
+            ..*counted
+        };
         all.delayed = all.delayed - counted.delayed + new.delayed;
         all.delayed_bytes = all.delayed_bytes - counted.delayed_bytes + new.delayed_bytes;
         all.awaiting_dead_letters =
@@ -367,7 +414,7 @@ impl Delivery {
 }
 
 /// Whether one of the ascending `spans` has `offset`.
-fn covers(spans: &[Offsets], offset: Offset) -> bool {
+pub(super) fn covers(spans: &[Offsets], offset: Offset) -> bool {
     spans.get(spans.partition_point(|span| *span.end() < offset)).is_some_and(|span| span.contains(&offset))
 }
 
@@ -385,7 +432,7 @@ impl Offer {
 }
 
 impl QueueOffer {
-    fn job(&self, offset: Offset) -> Job {
+    pub(super) fn job(&self, offset: Offset) -> Job {
         let listed = self.jobs.binary_search_by_key(&offset, |job| job.offset).ok().and_then(|at| self.jobs.get(at));
         listed.copied().unwrap_or(Job { offset, due: 0, key: Job::NO_KEY })
     }

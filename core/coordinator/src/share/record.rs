@@ -12,9 +12,13 @@
 //!                                               metadata epoch int64 only if the start offset is imported
 //!                                        tag 1: flags int8 (1 order by key, 2 dead letters),
 //!                                               [run's index int32, end of its back-off int64; or -1 if it is
-//!                                               rejected, -2 if it is exhausted, and awaits its dead letter]
+//!                                               rejected, -2 if it is exhausted, and awaits its dead letter],
+//!                                               lost jobs int64 only if there are any
 //!                                        tag 2: [leader epoch int32, its nonce int32]
 //! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
+//! key 1002  as key 1001                  value: [offset - 64 * page int8, delivery count int16, hash of the key int64,
+//!                                               hold int64 as in tag 1, or -3 if the job waits for its key],
+//!                                               bits of the surplus jobs int64, their earliest due time int64
 //! ```
 //!
 //! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock. An
@@ -29,6 +33,8 @@ use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 use super::delayed::PAGE;
 use super::delivery::{Cause, Delivery, Lock, RecordRun, RecordState, Response};
 use super::leader::Leader;
+use super::locks::Custody;
+use super::parked::{Awaits, Parked, ParkedJob};
 use crate::record::flexible::{decode, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader, Writer};
 use crate::request::share::Job;
@@ -37,10 +43,12 @@ const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
 const DELIVERY: i16 = 1_000;
 const DELAYED_PAGE: i16 = 1_001;
+const PARKED_PAGE: i16 = 1_002;
 
 /// The holds that have no time.
 const REJECTED: i64 = -1;
 const EXHAUSTED: i64 = -2;
+const BEHIND_KEY: i64 = -3;
 
 /// The size of one run in a value.
 const RUN_BYTES: usize = 16;
@@ -53,6 +61,8 @@ pub(crate) enum ShareKey {
     Delivery(TopicPartition),
     /// The delayed jobs of a partition that lie in the page with this number.
     Page(TopicPartition, i64),
+    /// The same for the parked jobs.
+    Parked(TopicPartition, i64),
 }
 
 impl ShareKey {
@@ -60,7 +70,7 @@ impl ShareKey {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Arc<str>, Self)>, FormatError> {
         let mut reader = Reader::new(bytes);
         let kind = reader.int16("version")?;
-        if !matches!(kind, MEMBER | GROUP | DELIVERY | DELAYED_PAGE) {
+        if !matches!(kind, MEMBER | GROUP | DELIVERY | DELAYED_PAGE | PARKED_PAGE) {
             return Ok(None);
         }
         let group = reader.string("groupId")?.into();
@@ -68,6 +78,7 @@ impl ShareKey {
             GROUP => Self::Group,
             MEMBER => Self::Member(reader.string("memberId")?.into()),
             DELIVERY => Self::Delivery(read_partition(&mut reader)?),
+            PARKED_PAGE => Self::Parked(read_partition(&mut reader)?, reader.int64("page")?),
             _ => Self::Page(read_partition(&mut reader)?, reader.int64("page")?),
         };
         reader.finish("key")?;
@@ -80,6 +91,7 @@ impl ShareKey {
             Self::Member(_) => MEMBER,
             Self::Delivery(_) => DELIVERY,
             Self::Page(..) => DELAYED_PAGE,
+            Self::Parked(..) => PARKED_PAGE,
         };
         let mut writer = Writer::new(kind, group.len() + 32);
         writer.string(group);
@@ -87,7 +99,7 @@ impl ShareKey {
             Self::Group => {}
             Self::Member(member) => writer.string(member),
             Self::Delivery(partition) => write_partition(&mut writer, *partition),
-            Self::Page(partition, number) => {
+            Self::Page(partition, number) | Self::Parked(partition, number) => {
                 write_partition(&mut writer, *partition);
                 writer.int64(*number);
             }
@@ -120,13 +132,71 @@ pub(super) fn write_nonces(writer: &mut Writer, nonces: &[(LeaderEpoch, u32)]) {
     }
 }
 
+/// Reads the offset of a job in the page `number`. Its index must be at least `from`, which moves behind it.
+fn read_offset(reader: &mut Reader<'_>, number: i64, from: &mut i64) -> Result<Offset, FormatError> {
+    let index = Some(i64::from(reader.int8("index")?)).filter(|index| (*from..PAGE).contains(index));
+    let offset = index.zip(number.checked_mul(PAGE).filter(|_| number >= 0)).map(|(index, first)| first + index);
+    let offset = offset.ok_or(FormatError::Truncated { field: "jobs" })?;
+    *from = offset % PAGE + 1;
+    Ok(offset)
+}
+
+impl Parked {
+    /// Replaces a page by its record. A job that waited for its key has that checked again.
+    pub(super) fn replay(&mut self, number: i64, value: Option<&[u8]>) -> Result<(), FormatError> {
+        if !(0..Offset::MAX / PAGE).contains(&number) {
+            return Err(FormatError::Truncated { field: "page" });
+        }
+        let mut from = 0;
+        let job = |reader: &mut Reader<'_>| {
+            let (offset, count) = (read_offset(reader, number, &mut from)?, reader.int16("deliveryCount")?.max(0));
+            let key = reader.int64("key")?.cast_unsigned();
+            let (awaits, due, cause) = match reader.int64("hold")? {
+                REJECTED => (Awaits::DeadLetter, 0, Some(Cause::Rejected)),
+                EXHAUSTED => (Awaits::DeadLetter, 0, Some(Cause::Exhausted)),
+                BEHIND_KEY => (Awaits::Place, 0, None),
+                due => (Awaits::Retry, due, None),
+            };
+            Ok(ParkedJob { offset, key, due, count, awaits, cause })
+        };
+        let (jobs, bits, due): (Vec<ParkedJob>, i64, i64) = match value {
+            Some(bytes) => decode(bytes, "ShareParkedValue", |reader| {
+                Ok((read_all(reader, 19, "jobs", job)?, reader.int64("surplus")?, reader.int64("due")?))
+            })?,
+            None => (Vec::new(), 0, 0),
+        };
+        self.change(number, |old| *old = jobs);
+        self.surplus.set(number, bits.cast_unsigned(), due);
+        Ok(())
+    }
+
+    /// Encodes a page, unless it is empty.
+    pub(super) fn encode(&self, number: i64) -> Option<Bytes> {
+        let (jobs, (bits, due)) = (self.page(number), self.surplus.page(number));
+        let write = |writer: &mut Writer| {
+            writer.count(jobs.len());
+            for job in jobs {
+                writer.int8(i8::try_from(job.offset % PAGE).unwrap_or(0));
+                writer.int16(job.count);
+                writer.int64(job.key.cast_signed());
+                writer.int64(match job.cause {
+                    Some(Cause::Rejected) => REJECTED,
+                    Some(Cause::Exhausted) => EXHAUSTED,
+                    None if job.awaits == Awaits::Retry => job.due.max(0),
+                    None => BEHIND_KEY,
+                });
+            }
+            writer.int64(bits.cast_signed());
+            writer.int64(due);
+        };
+        (!jobs.is_empty() || bits != 0).then(|| encode(write))
+    }
+}
+
 pub(super) fn decode_page(number: i64, bytes: &[u8]) -> Result<Vec<Job>, FormatError> {
     let mut from = 0;
     let job = |reader: &mut Reader<'_>| {
-        let index = Some(i64::from(reader.int8("index")?)).filter(|index| (from..PAGE).contains(index));
-        let offset = index.zip(number.checked_mul(PAGE).filter(|_| number >= 0)).map(|(index, first)| first + index);
-        let offset = offset.ok_or(FormatError::Truncated { field: "jobs" })?;
-        from = offset % PAGE + 1;
+        let offset = read_offset(reader, number, &mut from)?;
         Ok(Job { offset, due: reader.int64("due")?, key: reader.int64("key")?.cast_unsigned() })
     };
     decode(bytes, "ShareDelayedValue", |reader| read_all(reader, 17, "jobs", job))
@@ -191,7 +261,8 @@ impl Delivery {
                 }
                 end = first + length;
                 let owner = usize::try_from(owner).ok().and_then(|at| owners.get(at).cloned());
-                let lock = owner.map(|owner| Lock { owner, until: Instant::NEVER, response: None });
+                let custody = Custody::default();
+                let lock = owner.map(|owner| Lock { owner, until: Instant::NEVER, response: None, custody });
                 Ok(RecordRun { first, last: end - 1, count, lock, hold: None })
             })?;
             Ok(Self { next, runs, leader: Leader::of_epoch(leader_epoch), known_at, ..Self::default() })
@@ -224,6 +295,7 @@ impl Delivery {
                 due => RecordState::Backoff(Instant::NEVER, due),
             });
         }
+        self.queue.lost = reader.int64("lost").unwrap_or(0);
         Ok(())
     }
 
@@ -237,12 +309,16 @@ impl Delivery {
         };
         let holds: Vec<(i32, i64)> = (0..).zip(&self.runs).filter_map(stored).collect();
         let flags = i8::from(self.queue.is_ordered) | (i8::from(self.queue.has_dead_letters) << 1);
-        (flags != 0 || !holds.is_empty()).then_some(move |writer: &mut Writer| {
+        let lost = self.queue.lost;
+        (flags != 0 || lost > 0 || !holds.is_empty()).then_some(move |writer: &mut Writer| {
             writer.int8(flags);
             writer.count(holds.len());
             for (at, hold) in holds {
                 writer.int32(at);
                 writer.int64(hold);
+            }
+            if lost > 0 {
+                writer.int64(lost);
             }
         })
     }

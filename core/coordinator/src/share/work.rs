@@ -70,7 +70,9 @@ fn rules(env: &Env<'_>, mut settings: ShareSettings, charges: &Charges) -> Rules
     let size = delayed.pool().size();
     let spares_small_queues = delayed.held().saturating_sub(size) < (size / 4).max(1 << 20);
     let (version, delay_capacity) = (env.catalog.version(), delay_capacity(delayed));
-    Rules { now: env.now, settings, version, delay_capacity, spares_small_queues }
+    // Parked jobs leave the last room to delayed ones, whose producers would be refused.
+    let may_park = delayed.room() > delayed.held() / 8 || delayed.pool().used() < size - size / 8;
+    Rules { now: env.now, settings, version, delay_capacity, spares_small_queues, may_park }
 }
 
 /// An owner without room gets no new jobs. Those on their way still fit until the whole pool is in use.
@@ -93,6 +95,7 @@ impl ShareGroups {
         let Self { groups, timers, usage, dead_letter_writer } = self;
         let (group, catalog) = (groups.get_mut(id)?, env.catalog);
         let settings = catalog.share_settings(id, env.config.share);
+        group.is_queue = settings.is_queue;
         let charges = env.config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
         let (rules, bytes, delayed) = (rules(env, settings, &charges), usage.bytes, usage.queues.delayed_bytes);
         let mut work = ShareContext { env, settings, timers, usage, dead_letter_writer, charges, rules };

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::key::Key;
 use super::layers::{Candidate, DynamicConfigs, Layers, Source};
+use super::queue_keys::safe_default;
 use super::tiering::{TIERED_SEGMENT_BYTES, is_tiered};
-use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, SEGMENT_BYTES, TOPIC_KEYS, broker_keys};
+use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, QUEUE_NAMES, SEGMENT_BYTES, TOPIC_KEYS, broker_keys};
 
 /// A key of a resource, as DescribeConfigs shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,8 +44,13 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
             let value = TIERED_SEGMENT_BYTES.to_string();
             candidates.insert(0, Candidate { name: key.name, value, factor: 1, source: Source::Default });
         }
+        if let Some(value) = safe_default(key, overrides, layers).map(str::to_owned) {
+            candidates.insert(0, Candidate { name: key.name, value, factor: 1, source: Source::Default });
+        }
         if let Some(value) = overrides.get(key.name) {
-            let own = Candidate { name: key.name, value: value.clone(), factor: 1, source: Source::Topic };
+            // Terraform and Strimzi remove each key of the topic that their files lack.
+            let source = if key.name == QUEUE_NAMES.name { Source::Default } else { Source::Topic };
+            let own = Candidate { name: key.name, value: value.clone(), factor: 1, source };
             candidates.insert(0, own);
         }
         row(key, candidates, false)

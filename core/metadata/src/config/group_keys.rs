@@ -64,8 +64,10 @@ keys! {
         Kind::Text(Some("latest"), Valid::OneOfOrDuration(&["earliest", "latest"])),
         "Where a share group begins to read a partition.");
     SHARE_DELIVERY_COUNT_LIMIT: i64 = count("share.delivery.count.limit",
-        [5, 2, 25], &[of(GROUP_SHARE_DELIVERY_COUNT_LIMIT)],
-        "How many times a record may be delivered to a share group.");
+        [5, 1, 10_000], &[of(GROUP_SHARE_DELIVERY_COUNT_LIMIT)],
+        "How many times a record may be delivered to a share group. Only a queue may leave the brokers' bounds.");
+    SHARE_GUARD_ENABLE: bool = key("share.guard.enable", Kind::Boolean(true),
+        "Whether a queue refuses changes of its group that would drop jobs or break their order. False forces them.");
     SHARE_HEARTBEAT_INTERVAL_MS: i64 = millis("share.heartbeat.interval.ms",
         [5_000, 1, INT], &[of(GROUP_SHARE_HEARTBEAT_INTERVAL_MS)],
         "Interval at which members of a share group send heartbeats.");
@@ -78,8 +80,9 @@ keys! {
         [2_000, 100, 10_000], &[of(GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS)],
         "The most records of a partition that a share group may lock.");
     SHARE_RECORD_LOCK_DURATION_MS: i64 = millis("share.record.lock.duration.ms",
-        [30_000, 1_000, 3_600_000], &[of(GROUP_SHARE_RECORD_LOCK_DURATION_MS)],
-        "How long a member of a share group may lock a record.");
+        [30_000, 1_000, INT], &[of(GROUP_SHARE_RECORD_LOCK_DURATION_MS)],
+        "How long a member of a share group may lock a record. In a queue, it counts from the last heartbeat, and may \
+         leave the brokers' bounds.");
     SHARE_RENEW_ACKNOWLEDGE_ENABLE: bool = key("share.renew.acknowledge.enable", Kind::Boolean(true),
         "Whether a member of a share group may renew the lock of a record.");
     SHARE_RETRY_BACKOFF_MAX_MS: i64 = millis("share.retry.backoff.max.ms", [300_000, 0, INT], &[],
@@ -89,6 +92,10 @@ keys! {
     SHARE_SESSION_TIMEOUT_MS: i64 = millis("share.session.timeout.ms",
         [45_000, 1, INT], &[of(GROUP_SHARE_SESSION_TIMEOUT_MS)],
         "Time without a heartbeat after which a member is removed from a share group.");
+    SHARE_WORKER_CONCURRENCY: i64 = count("share.worker.concurrency", [1, 1, 10_000], &[],
+        "How many jobs a worker of a queue may hold, however slow it is. Raise it if one consumer feeds many threads.");
+    SHARE_WORKER_MAX_LOCK_MS: i64 = millis("share.worker.max.lock.ms", [21_600_000, 1_000, INT], &[],
+        "How long the heartbeats of a queue's worker keep the lock of a job at most.");
     STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = millis("streams.assignment.interval.ms",
         ASSIGNMENT, &[of_kafka("group.streams.assignment.interval.ms")],
         STREAMS);
@@ -110,6 +117,24 @@ keys! {
 #[must_use]
 pub fn group_key(name: &str) -> Option<&'static Key> {
     GROUP_KEYS.iter().find(|key| key.name == name)
+}
+
+/// Like [`check_group_limits`], but a queue chooses its delivery limit and its lock time freely. That and the keys of
+/// workers need a cluster that `has_slow_jobs`.
+pub(crate) fn check_queue_limits(
+    overrides: &BTreeMap<String, String>,
+    layers: &Layers<'_>,
+    has_slow_jobs: bool,
+) -> Result<(), ConfigError> {
+    let mut bounded = overrides.clone();
+    if has_slow_jobs && overrides.keys().any(|key| super::is_queue_key(key)) {
+        bounded.remove(SHARE_DELIVERY_COUNT_LIMIT.name);
+        bounded.remove(SHARE_RECORD_LOCK_DURATION_MS.name);
+    } else if let Some(key) = overrides.keys().find(|key| key.starts_with("share.worker.")) {
+        let text = format!("{key} needs a finalized upgrade: run `millrace cluster finalize`");
+        return Err(ConfigError::Conflict(text));
+    }
+    check_group_limits(&bounded, layers)
 }
 
 /// Checks the `consumer.*` and `share.*` keys in `overrides` against the broker's limits for them. Also checks that

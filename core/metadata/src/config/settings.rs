@@ -1,6 +1,7 @@
 //! Typed settings, resolved from the layers of configuration.
 
 use super::key::after;
+use super::queue_keys::safe_default;
 use super::*;
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
 use millrace_types::schema::Strategy;
@@ -73,6 +74,10 @@ pub struct TopicSettings {
     pub is_scheduled: bool,
     /// `errors.deadletterqueue.group.enable`.
     pub takes_dead_letters: bool,
+    /// The groups in `queue.names`. Only those count that are queues, see [`crate::Image::queues_of`].
+    pub queues: Vec<Arc<str>>,
+    /// `queue.max.bytes`, unless it is -1.
+    pub queue_max_bytes: Option<u64>,
     /// The settings of tiered storage, if the topic has a folder in the store.
     pub tier: Option<Arc<TierSettings>>,
     /// The greatest folder that the topic has given up, or 0.
@@ -163,7 +168,10 @@ impl TopicSettings {
         let long = |key: TopicKey<i64>| layers.of_topic(overrides, key);
         let int = |key| i32::try_from(long(key)).unwrap_or(i32::MAX);
         let text = |key: TopicKey<String>| layers.of_topic(overrides, key);
-        let policy = layers.of_topic(overrides, CLEANUP_POLICY);
+        let safe = |key: &Key| {
+            safe_default(key, overrides, layers).map(str::to_owned).or_else(|| layers.topic_value(overrides, key))
+        };
+        let policy = CLEANUP_POLICY.parse(safe(CLEANUP_POLICY.key));
         let is_scheduled = text(DELIVERY_MODE) == "scheduled";
         let ahead = long(if is_scheduled { DELIVERY_MAX_DELAY_MS } else { MESSAGE_TIMESTAMP_AFTER_MAX_MS });
         Self {
@@ -188,7 +196,7 @@ impl TopicSettings {
             ack_policy: AckPolicy::parse(&text(ACK_POLICY)),
             unclean_recovery: UncleanRecovery::parse(&text(UNCLEAN_RECOVERY_STRATEGY)),
             preallocate: layers.of_topic(overrides, PREALLOCATE),
-            retention_bytes: long(RETENTION_BYTES),
+            retention_bytes: RETENTION_BYTES.parse(safe(RETENTION_BYTES.key)),
             retention_ms: long(RETENTION_MS).max(-1),
             segment_bytes: int(SEGMENT_BYTES),
             segment_index_bytes: int(SEGMENT_INDEX_BYTES),
@@ -204,6 +212,8 @@ impl TopicSettings {
             .map(|(switch, strategy)| switch.is_true_in(overrides).then(|| Strategy::from_name(&text(strategy)))?),
             is_scheduled,
             takes_dead_letters: TAKES_DEAD_LETTERS.is_true_in(overrides),
+            queues: queue_names(overrides),
+            queue_max_bytes: u64::try_from(long(QUEUE_MAX_BYTES)).ok(),
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,

@@ -164,6 +164,14 @@ keys! {
         "Whether the file of a segment is allocated with its full size at once; otherwise it grows in steps, from \
          log.segment.initial.bytes on. True has an effect only if log.preallocate is true too.")
         .synonyms(&[of(LOG_PREALLOCATE)]);
+    QUEUE_GUARD_ENABLE: bool = key("queue.guard.enable", Kind::Boolean(true),
+        "Whether the topic refuses changes that would drop jobs of a queue or break their order. False forces them.");
+    QUEUE_MAX_BYTES: i64 = key("queue.max.bytes", long(-1, -1),
+        "Size of a partition from its oldest unfinished job on, above which producers are refused; -1 for \
+         retention.bytes but at least segment.bytes, or for 10 GiB without that limit.").unit(Unit::Bytes);
+    QUEUE_NAMES: Vec<String> = key("queue.names", Kind::List("", Valid::Any),
+        "The queues whose jobs the topic holds, so that retention spares unfinished ones. Commas, blanks and percent \
+         signs in a name are percent-encoded. The brokers maintain the key, and describe its value as a default.");
     REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Kind::Boolean(false),
         "Whether a topic with remote.storage.enable stops copying segments; without effect on others.");
     REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Kind::Boolean(false),

@@ -6,9 +6,10 @@ use millrace_types::acl::ResourceType;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
-use crate::config::{BrokerConfig, Share, check_group_limits, group_key};
+use crate::config::{BrokerConfig, Share, check_queue_limits, group_key};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::ItemError;
 
 /// The most places for the configurations of groups. Kafka has no limit, but every broker holds them in memory.
@@ -91,7 +92,7 @@ pub(super) fn plan(
     if overrides == *current {
         return Ok(None);
     }
-    check_group_limits(&overrides, &image.layers())
+    check_queue_limits(&overrides, &image.layers(), image.membership().supports(Feature::SlowJobs))
         .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     let more = places_of(name, &overrides).saturating_sub(places_of(name, current));
     if more > 0

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use millrace_types::ErrorCode;
 
 use super::edit::invalid;
-use super::{adoption, internal_config, limits, tiering};
-use crate::config::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
+use super::{adoption, internal_config, limits, stakes, tiering};
+use crate::config::{CLEANUP_POLICY, QUEUE_GUARD_ENABLE, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::{ItemError, Outcome};
@@ -50,7 +50,7 @@ pub enum Request<'a> {
 /// # Errors
 /// The first refusal, with its reason.
 pub fn check(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    [internal, of_registry, mirror, compacted, tiered, with_keys, under_rules]
+    [internal, of_registry, mirror, compacted, tiered, with_keys, with_jobs, under_rules]
         .iter()
         .try_for_each(|kind| kind(image, topic, request))
 }
@@ -163,6 +163,21 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
     let text =
         format!("Topic '{name}' has conditions on keys: {cause}. Set conditional.append.max.bytes=0 to give them up.");
     Err(ItemError::new(code, text))
+}
+
+/// Compaction would also drop the jobs to come. The requests that harm only present ones are in [`stakes`].
+fn with_jobs(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
+    let Request::Configure(overrides) = request else { return Ok(()) };
+    let new = TopicSettings::resolve(overrides, &image.layers());
+    let has_jobs = new.queues.iter().any(|id| image.is_queue(id));
+    if has_jobs && new.compact && !topic.settings.compact && stakes::is_guarded(image, overrides) {
+        return Err(invalid(&format!(
+            "Topic '{}' holds the jobs of a queue: compaction would drop each job whose key has a later one. To force \
+             the change, set {QUEUE_GUARD_ENABLE}=false too.",
+            topic.name
+        )));
+    }
+    Ok(())
 }
 
 fn under_rules(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {

@@ -24,6 +24,7 @@ mod reassignments;
 mod restore_topic;
 mod security;
 mod set_configs;
+pub mod stakes;
 mod switches;
 mod tiering;
 mod topic_config;

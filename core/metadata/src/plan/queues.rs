@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
-    DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, RETENTION_BYTES,
-    TAKES_DEAD_LETTERS, is_queue_key,
+    DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
+    RETENTION_BYTES, SHARE_GUARD_ENABLE, TAKES_DEAD_LETTERS, escape_queue_name, is_queue_key, queue_names,
 };
 use crate::image::Image;
 use crate::membership::Feature;
@@ -39,12 +39,47 @@ fn check_supported(image: &Image) -> Outcome<()> {
     Err(invalid("The settings of queues need a finalized upgrade: run `millrace cluster finalize`."))
 }
 
+/// The most queues of one topic. Its leaders ask the coordinator of each.
+const MAX_QUEUES: usize = 100;
+
+/// A broker of an earlier release would refuse each later change of a resource that has `key`.
+fn check_known(key: &str, image: &Image) -> Outcome<()> {
+    if image.membership().supports(Feature::SlowJobs) {
+        return Ok(());
+    }
+    Err(invalid(&format!("{key} needs a finalized upgrade: run `millrace cluster finalize`.")))
+}
+
+/// Gives `queue.names` one spelling, so that a name can be subtracted.
+fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
+    let names: Vec<_> = queue_names(configs).iter().map(|id| escape_queue_name(id)).collect();
+    if names.is_empty() {
+        configs.remove(QUEUE_NAMES.name);
+        return Ok(());
+    }
+    if image.defaults().is_of_cluster(name) {
+        return Err(invalid(&format!("The internal topic '{name}' cannot have {QUEUE_NAMES}.")));
+    }
+    if names.len() > MAX_QUEUES {
+        return Err(invalid(&format!("{QUEUE_NAMES} can have at most {MAX_QUEUES} names.")));
+    }
+    configs.insert(QUEUE_NAMES.name.to_owned(), names.join(","));
+    // A topic with queues inherits no compaction, so retention would delete the values that this one keeps.
+    if image.topic(name).is_some_and(|topic| topic.settings.compact) {
+        let policy = image.layers().topic_value(configs, CLEANUP_POLICY.key).filter(|it| it.contains("compact"));
+        configs.extend(policy.map(|policy| (CLEANUP_POLICY.name.to_owned(), policy)));
+    }
+    Ok(())
+}
+
 /// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit becomes its
 /// own, so that no change of the brokers' defaults ends a guarantee.
 pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_DEAD_LETTERS.name) {
         check_supported(image)?;
     }
+    check_names(name, configs, image)?;
+    configs.keys().filter(|key| key.starts_with("queue.")).try_for_each(|key| check_known(key, image))?;
     for (switch, on, needs) in
         [(DELIVERY_MODE.name, "scheduled", SCHEDULED_NEEDS), (TAKES_DEAD_LETTERS.name, "true", DEAD_LETTERS_NEED)]
     {
@@ -75,6 +110,9 @@ pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
     }
     if configs.keys().any(|key| is_queue_key(key)) {
         check_supported(image)?;
+    }
+    if configs.contains_key(SHARE_GUARD_ENABLE.name) {
+        check_known(SHARE_GUARD_ENABLE.name, image)?;
     }
     match configs.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()) {
         Some(name) if name.starts_with("__") => Err(invalid(&format!("{DEAD_LETTER_TOPIC} must not begin with '__'."))),

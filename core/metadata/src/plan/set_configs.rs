@@ -6,12 +6,14 @@ use super::edit::{Configs, changed};
 use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
-    LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, TOPIC_RULES, broker_key, startup_key, topic_key, why_no_effect,
+    LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, QUEUE_NAMES, TOPIC_RULES, broker_key, startup_key, topic_key,
+    why_no_effect,
 };
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::outcome::{CommandResult, ItemError};
+use crate::topic::Topic;
 
 /// The maximum length in bytes of the error message that explains unsupported keys. It must stay below 32 KiB, the
 /// limit for strings in older response versions.
@@ -65,10 +67,20 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         let text = format!("The topic '{name}' does not exist.");
         return Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, text));
     };
-    let wanted = changed(&topic.overrides, operation, topic_key)?;
-    let overrides = topic_config::check(name, wanted, image)?;
-    kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
+    let overrides = overrides(image, topic, operation)?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
+}
+
+/// The checked settings of `topic` after `operation`.
+pub(super) fn overrides(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Result<Configs, ItemError> {
+    let mut wanted = changed(&topic.overrides, operation, topic_key)?;
+    // A tool that replaces all settings by those of its file knows nothing of the queues.
+    if let (ConfigOperation::Replace(_), Some(names)) = (operation, topic.overrides.get(QUEUE_NAMES.name)) {
+        wanted.entry(QUEUE_NAMES.name.to_owned()).or_insert_with(|| names.clone());
+    }
+    let overrides = topic_config::check(&topic.name, wanted, image)?;
+    kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
+    Ok(overrides)
 }
 
 fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> Result<Option<Change>, ItemError> {

@@ -10,6 +10,7 @@ mod kinds;
 mod later_release;
 mod limits;
 mod operations;
+mod queues;
 mod racks;
 mod reassignments;
 mod registration;

@@ -4,6 +4,7 @@ pub(crate) mod goals;
 pub(crate) mod offsets;
 pub(crate) mod pending;
 mod propose;
+pub(crate) mod queues;
 pub(crate) mod scope;
 pub(crate) mod security;
 pub(crate) mod sweep;

@@ -2,7 +2,8 @@
 
 use millrace_ask::{Failure, RetryBudget, routed, together};
 use millrace_cluster::calls::RoutedCall;
-use millrace_coordinator::{Import, ImportResult};
+use millrace_coordinator::{Deliveries, Import, ImportResult};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, ItemError};
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
@@ -32,10 +33,17 @@ pub(crate) async fn import(
     groups: &[Group],
     end: impl Fn(TopicPartition) -> Option<Offset>,
 ) -> Vec<Result<Option<String>>> {
+    let has_states = image.membership().supports(Feature::SlowJobs);
     let imports = groups.iter().map(|group| {
         let offsets = group.offsets.iter().filter_map(|((topic, index), committed)| {
             let partition = TopicPartition::new(image.topic(topic)?.id, *index);
-            Some((partition, (committed.offset.min(end(partition)?), committed.metadata.as_str().into())))
+            let end = end(partition)?;
+            let text = match (group.is_share, has_states) {
+                (false, _) => committed.metadata.clone(),
+                (true, true) => Deliveries::cut(&committed.metadata, end),
+                (true, false) => String::new(),
+            };
+            Some((partition, (committed.offset.min(end), text.into())))
         });
         let offsets = offsets.collect();
         (&group.id, Import { epoch: image.epoch(), is_share: group.is_share, is_restore: false, offsets })

@@ -10,6 +10,7 @@ use millrace_types::{Now, Offset, TopicId, TopicPartition};
 
 use super::goals::{TargetOffsets, has_stopped};
 use super::offsets::import;
+use super::queues;
 use super::scope::{mirrors, names};
 use crate::error::{Error, Result};
 use crate::host::LocalCluster;
@@ -37,7 +38,10 @@ impl Pending {
     pub(crate) async fn read(source: &dyn Brokers, here: &dyn LocalCluster, errors: &mut Vec<Error>) -> Result<Self> {
         let (image, read_at) = (here.image(), here.now());
         let cluster = source::cluster_without_topics(source).await?;
-        let (groups, unread) = source::groups_in_use(source, &cluster, &names(&mirrors(&image))).await;
+        let mirrors = mirrors(&image);
+        let (groups, unread) = source::groups_in_use(source, &cluster, &names(&mirrors)).await;
+        // The settings come first, and wait for no record.
+        errors.extend(queues::follow(source, here, &cluster, &names(&mirrors), &groups).await.errors);
         let (groups, is_complete) = (groups.into(), unread.is_empty());
         errors.extend(unread);
         Ok(Self { image, read_at, groups, is_complete, goals: TargetOffsets::default(), committing: None, later: None })

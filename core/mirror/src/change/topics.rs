@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use millrace_ask::Brokers;
+use millrace_ask::{Brokers, Cause};
 use millrace_metadata::adoption::{AdoptionCommand, MirrorTopic};
-use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
+use millrace_metadata::config::{DELIVERY_MODE, QUEUE_MAX_BYTES, REMOTE_STORAGE_ENABLE};
 use millrace_metadata::{Image, SettingsCopier, Topic};
 use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::propose::{ITEMS_PER_COMMAND, propose_all};
+use super::queues;
 use super::scope::Scope;
 use crate::error::{Error, Result};
 use crate::host::LocalCluster;
@@ -48,6 +49,8 @@ pub(crate) struct DesiredState {
     pub(crate) old_formats: Vec<String>,
     /// The topics with records in a remote store.
     pub(crate) tiered: Vec<String>,
+    /// The scheduled topics of a source that serves no record before it is due.
+    pub(crate) withheld: Vec<String>,
     pub(crate) errors: Vec<Error>,
 }
 
@@ -68,6 +71,12 @@ pub(crate) async fn read(
             let carried = carrier.carry(name, topic.replicas, &config.values);
             let value = |key: &str| config.values.get(key).map_or("", String::as_str);
             wanted.old_formats.extend(config.has_old_format().then(|| name.to_owned()));
+            // The releases that know this key serve a link all records.
+            if value(DELIVERY_MODE.name) == "scheduled" && !config.values.contains_key(QUEUE_MAX_BYTES.name) {
+                wanted.withheld.push(format!(
+                    "upgrade the source, or the copy of {name} and all offsets wait at each delayed job"
+                ));
+            }
             let is_tiered =
                 [REMOTE_STORAGE_ENABLE.name, "confluent.tier.enable"].iter().any(|key| value(key) == "true");
             wanted.tiered.extend(is_tiered.then(|| name.to_owned()));
@@ -104,6 +113,7 @@ pub(crate) async fn follow(
     let doubted = doubted(source, here, timing, mirrors).await?;
     let all = before.clone();
     before.retain(|topic| !doubted.contains_key(&topic.name));
+    follow_queues(source, here, &scope.image, &before).await?;
     let (mut batches, mut partitions) = (Vec::<Vec<MirrorTopic>>::new(), 0_i32);
     for &topic in &before {
         partitions = partitions.saturating_add(topic.partitions);
@@ -121,6 +131,23 @@ pub(crate) async fn follow(
     let running = all.into_iter().filter(|topic| doubted.get(&topic.name) != Some(&Doubt::Stopped));
     let differing = || due(&here.image(), running).iter().map(|topic| format!("topic {}", topic.name)).collect();
     propose_all(here, commands.collect(), differing).await
+}
+
+/// Follows the queues of mirrors that are about to change. Afterwards, nothing names one that the source has deleted.
+#[mutation(KeepDeletedQueue => Ok(()))]
+async fn follow_queues(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    image: &Image,
+    changing: &[&MirrorTopic],
+) -> Result<()> {
+    let mut names: Vec<&str> = changing.iter().map(|topic| topic.name.as_str()).collect();
+    names.retain(|name| image.topic(name).is_some_and(|topic| !topic.settings.queues.is_empty()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    let followed = queues::follow(source, here, &source::cluster(source).await?, &names, &[]).await;
+    followed.errors.into_iter().find(Cause::may_pass).map_or(Ok(()), Err)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

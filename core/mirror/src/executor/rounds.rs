@@ -9,7 +9,7 @@ use super::findings::Findings;
 use super::offsets::Importer;
 use super::stray::Watch;
 use crate::change::scope::Scope;
-use crate::change::{security, topics};
+use crate::change::{queues, security, topics};
 use crate::error::{Error, Result, lines};
 use crate::host::LocalCluster;
 use crate::source;
@@ -100,6 +100,7 @@ async fn follow(
         Err(refused @ Error::Refused(_)) => errors.push(refused),
         result => result?,
     }
+    errors.extend(queues::follow(source, here, &cluster, &ready, &[]).await.errors);
     let mut findings = findings.borrow_mut();
     findings.read_at = Some(scope.reading.at);
     findings.existing = scope.existing(&cluster);

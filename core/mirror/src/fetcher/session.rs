@@ -142,6 +142,7 @@ impl Session {
             listed.rotate_left(served);
         }
         FetchRequest::default()
+            .with_unknown_tagged_field(millrace_protocol::CARRY_TAG, bytes::Bytes::new())
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(0))
             .with_min_bytes(1)
             .with_max_bytes(max_bytes.min(self.brisk_bytes.unwrap_or(FIRST_BYTES)).clamp(1, FETCH_BYTES))

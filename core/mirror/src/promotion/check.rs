@@ -15,7 +15,7 @@ use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
 use crate::host::LocalCluster;
-use crate::readiness::{CheckResults, Condition, Step, access, records, setup, within};
+use crate::readiness::{CheckResults, Condition, Step, access, queues, records, setup, within};
 use crate::source;
 use crate::timing::Timing;
 
@@ -178,7 +178,8 @@ impl Check<'_> {
             checks.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
         }
         let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
-        setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, checks).await?;
+        let wanted = setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, checks).await?;
+        queues::schemas(&scope, &cluster, &wanted.topics, checks);
         // The offsets in an open transaction end with it, and the promotion aborts it.
         let (groups, unread) = if is_last && !checks.is_waived(Condition::OpenTransactions) {
             source::groups(source, &cluster, &names).await
@@ -191,6 +192,7 @@ impl Check<'_> {
         let (open, unread): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_open);
         checks.fail(Condition::OpenTransactions, open);
         checks.fail(Condition::Offsets, unread);
+        queues::look(source, here, &cluster, &names, &groups, checks).await;
         access::look(source, &scope, &cluster, &names, &groups, checks).await;
         let readers =
             checks.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();

@@ -53,6 +53,12 @@ pub enum Condition {
     Fence,
     /// The source has nothing above the cuts.
     Stray,
+    /// The queues have their settings and their dead-letter topics.
+    Queues,
+    /// The topics that validate records have their schemas.
+    Schemas,
+    /// Share groups are carried whole.
+    Deliveries,
     /// The source has only logins by SCRAM.
     Mechanisms,
     /// The brokers' limits and defaults are the source's.
@@ -67,7 +73,7 @@ pub enum Condition {
 
 /// Each condition with its name, the fault if it is unmet, and the remedy.
 #[rustfmt::skip]
-const TABLE: [(Condition, &str, &str, &str); 22] = [
+const TABLE: [(Condition, &str, &str, &str); 25] = [
     (Condition::Source, "source", "the source cannot be read",
         "Restore the connection, the login or the permission"),
     (Condition::Written, "written", "producers still write",
@@ -102,6 +108,12 @@ const TABLE: [(Condition, &str, &str, &str); 22] = [
         "Stop them yourself, and leave out --fence"),
     (Condition::Stray, "stray", "the source has records that this cluster lacks",
         "Stop their producer, and produce them here"),
+    (Condition::Queues, "queues", "queues would lack settings or their dead-letter topics",
+        "Remove the cause, and mirror and promote a queue's topics together"),
+    (Condition::Schemas, "schemas", "topics validate records, and would refuse all without their schemas",
+        "Add _schemas to the link's topics, or register the schemas here with the same ids"),
+    (Condition::Deliveries, "deliveries", "share groups are not carried whole",
+        "Let the workers finish all jobs first, or those behind an unfinished one may run again"),
     (Condition::Mechanisms, "mechanisms", "the source has ways to log in that no link carries",
         "Set up the same here, or change the clients"),
     (Condition::Limits, "limits", "brokers here may have other limits or defaults",
@@ -146,6 +158,8 @@ impl Condition {
             // The source does not show whether any client relies on these.
             (Self::Mechanisms | Self::Limits | Self::Formats | Self::MovedGroups | Self::LeftBehind, _)
             | (_, Step::Force)
+            // Kafka has no way to meet it.
+            | (Self::Deliveries, _)
             // A group that moves finds the same records on both sides.
             | (Self::OpenTransactions | Self::Gaps | Self::Names | Self::Values | Self::Permissions, Step::Wait)
             | (Self::Names, Step::Verify | Step::End)

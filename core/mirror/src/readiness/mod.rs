@@ -7,6 +7,7 @@
 //! | `records.rs` | the records of both clusters |
 //! | `setup.rs` | topics, settings, ACLs and quotas |
 //! | `access.rs`, `limits.rs` | the logins, permissions and broker settings on which clients rely |
+//! | `queues.rs` | what queues and validation need besides their own topics |
 //! | `space.rs` | the bytes to copy, and the room for them |
 //! | `wait.rs` | the check before a group moves |
 
@@ -14,6 +15,7 @@ pub(crate) mod access;
 mod checks;
 mod condition;
 mod limits;
+pub(crate) mod queues;
 pub(crate) mod records;
 pub(crate) mod setup;
 pub(crate) mod space;

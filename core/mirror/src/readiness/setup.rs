@@ -40,6 +40,7 @@ pub(crate) async fn follow(
 /// Adds the conditions that the settings of topics show.
 pub(crate) fn of_topics(wanted: &DesiredState, checks: &mut CheckResults<'_>) {
     checks.add(Condition::Values, wanted.refused.iter().cloned());
+    checks.add(Condition::Deliveries, wanted.withheld.iter().cloned());
     checks.add(Condition::Formats, wanted.old_formats.iter().cloned());
 }
 

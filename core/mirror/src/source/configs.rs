@@ -13,13 +13,16 @@ use millrace_metadata::config::{
 };
 use millrace_types::acl::Operation;
 
-use super::request::{ask, check};
+use super::request::{ITEMS_PER_REQUEST, ask, check};
 use super::topics::Cluster;
 use crate::error::{Error, Result};
 
 const API: &str = "DescribeConfigs";
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+pub(crate) const GROUP: i8 = 32;
+/// The source of a value that is set on the group.
+const GROUP_CONFIG: i8 = 8;
 /// The source of a value that is set neither on the topic nor on the broker.
 const DEFAULT_CONFIG: i8 = 5;
 
@@ -42,6 +45,26 @@ pub async fn configs(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) 
 pub async fn broker_config(brokers: &dyn Brokers, cluster: &Cluster) -> Result<Config> {
     let name = cluster.brokers.first().map(i32::to_string).unwrap_or_default();
     read(&name, describe(brokers, cluster, BROKER, &[&name]).await?.remove(&name))
+}
+
+/// Reads the values that are set on each of `groups`, in their order.
+pub(crate) async fn group_configs(brokers: &dyn Brokers, cluster: &Cluster, groups: &[&str]) -> Vec<Result<Config>> {
+    let mut all = Vec::new();
+    for ids in groups.chunks(ITEMS_PER_REQUEST) {
+        match describe(brokers, cluster, GROUP, ids).await {
+            Ok(mut rows) => {
+                for row in rows.values_mut() {
+                    row.configs.retain(|key| key.config_source == GROUP_CONFIG);
+                }
+                all.extend(ids.iter().map(|id| read(id, rows.remove(*id))));
+            }
+            Err(error) => {
+                all.resize(groups.len(), Err(error));
+                break;
+            }
+        }
+    }
+    all
 }
 
 async fn describe(

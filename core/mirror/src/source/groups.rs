@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
     OffsetFetchResponse, TopicName,
 };
-use millrace_ask::{Brokers, text, together};
+use millrace_ask::{Brokers, deliveries, text, together};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
@@ -43,7 +43,7 @@ type Offsets = BTreeMap<(String, i32), Committed>;
 pub struct Committed {
     /// The next offset to read.
     pub offset: Offset,
-    /// The text that the consumer has committed with it.
+    /// The text that the consumer has committed with it, or a share group's deliveries if the cluster tells them.
     pub metadata: String,
 }
 
@@ -216,15 +216,18 @@ impl Reader<'_> {
         let topics = self.name(|name, all| topic().with_topic_name(name).with_partitions(all));
         let row = DescribeShareGroupOffsetsRequestGroup::default().with_topics(topics);
         let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(rows);
+        let request = if self.named.is_some() {
+            DescribeShareGroupOffsetsRequest::default().with_groups(rows)
+        } else {
+            deliveries::describe(groups.iter().map(|group| group.id.as_str()))
+        };
         let response = ask!(self.brokers, Target::Broker(broker), DescribeShareGroupOffsets, request)?;
         let read = response.groups.iter().map(|group| {
             let rows = group.topics.iter().flat_map(|topic| {
                 let name = topic.topic_name.as_str();
-                topic
-                    .partitions
-                    .iter()
-                    .map(move |row| (name, row.partition_index, row.error_code, row.start_offset, None))
+                topic.partitions.iter().map(move |row| {
+                    (name, row.partition_index, row.error_code, row.start_offset, deliveries::state(row))
+                })
             });
             self.offsets("DescribeShareGroupOffsets", &group.group_id, group.error_code, rows)
         });

@@ -3,6 +3,7 @@
 mod executor;
 pub(crate) mod kafka;
 mod promotion;
+mod queues;
 mod readiness;
 mod sweep;
 mod world;

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use millrace_ask::Clock;
+use millrace_ask::{Brokers, Clock};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{HeldImports, Import, ImportResult};
 use millrace_metadata::adoption::Adopted;
 use millrace_metadata::config::BrokerConfig;
-use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
+use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
+use millrace_metadata::{Change, Command, CommandResult, Entry, Image, TopicIds, apply, plan};
 use millrace_types::{BrokerId, Now, Offset, TopicPartition};
 
 use super::kafka::Cluster;
@@ -63,14 +64,24 @@ impl World {
 
     /// Runs `test` beside the executor, from a second after its start.
     pub(super) fn run(&self, test: impl Future<Output = ()>) {
+        self.run_with(&self.kafka, test);
+    }
+
+    /// Like [`Self::run`], with another source.
+    pub(super) fn run_with(&self, source: &dyn Brokers, test: impl Future<Output = ()>) {
         let publish = |findings: &Findings| self.findings.borrow_mut().clone_from(findings);
-        let mut executor = run(&self.kafka, self, Timing::default(), &publish);
+        let mut executor = run(source, self, Timing::default(), &publish);
         let mut test = Box::pin(self.pass(1).then(|()| test));
         while executor.as_mut().now_or_never().is_none() && test.as_mut().now_or_never().is_none() {
             let Now { instant, wall } = self.now();
             assert!(wall < 600_000, "the test does not end");
             self.now.set(Now { instant: instant.after(Duration::from_millis(20)), wall: wall + 20 });
         }
+    }
+
+    pub(super) fn finalize(&self) {
+        let entry = Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))]);
+        apply(Arc::make_mut(&mut self.image.borrow_mut()), &entry).unwrap();
     }
 
     pub(super) async fn pass(&self, seconds: u64) {

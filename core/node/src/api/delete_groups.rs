@@ -6,10 +6,14 @@ use bytes::Bytes;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{ApiKey, DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 use millrace_coordinator::{GroupRequest, GroupResponse};
+use millrace_metadata::ItemError;
+use millrace_metadata::stakes::{self, Place};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::groups;
+use super::queue_guard::Guard;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -18,11 +22,26 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteGroupsRequest = wire::decode(body, cx.version)?;
+    let (image, mut guard) = (cx.image(), Guard::new());
+    for id in &request.groups_names {
+        if image.is_queue(id) && cx.allows(Operation::Delete, Resource::Group(id)) {
+            guard.add(id.clone(), || stakes::of_forgetting(&image, id, Place::Anywhere));
+        }
+    }
+    guard.check(cx, move |cx, refused| delete(cx, request, &refused))
+}
+
+fn delete(
+    cx: &mut Context<'_>,
+    request: DeleteGroupsRequest,
+    refused: &BTreeMap<GroupId, ItemError>,
+) -> Result<Step, WireError> {
     // A group that is named twice is deleted once and has one result, as in Kafka.
     let mut results = BTreeMap::<GroupId, ErrorCode>::new();
     let mut asked = BTreeMap::<i32, Vec<GroupId>>::new();
     for group in request.groups_names {
         let partition = groups::partition_for(cx, Operation::Delete, &group);
+        let partition = partition.and_then(|at| refused.get(&group).map_or(Ok(at), |error| Err(error.code)));
         let error = partition.err().unwrap_or(ErrorCode::UnknownServerError);
         if results.insert(group.clone(), error).is_none()
             && let Ok(partition) = partition

@@ -1,16 +1,20 @@
 //! `DeleteRecords` (key 21): advances the log start offset of partitions.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
-use millrace_metadata::{Image, kinds};
+use millrace_metadata::stakes::{self, Place};
+use millrace_metadata::{Image, ItemError, kinds};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
+use super::access::Resource;
+use super::queue_guard::Guard;
 use super::{Api, Context, Resume, Step, Waiting, adopted, lookup};
 use crate::call::Answer;
 use crate::deadline;
@@ -19,8 +23,26 @@ use crate::wire::{self, WireError};
 /// The API `DeleteRecords`.
 pub(super) const API: Api = Api { key: ApiKey::DeleteRecords, min: 0, advertised_min: 0, max: 2, handle };
 
+/// The deletions that would drop jobs of a queue, by partition and offset.
+type Refused = BTreeMap<(TopicPartition, Offset), ItemError>;
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
+    let (image, mut guard, mut of_topics) = (cx.image(), Guard::new(), BTreeMap::new());
+    for named in request.topics.iter().filter(|it| cx.allows(Operation::Delete, Resource::Topic(&it.name))) {
+        let Some(topic) = image.topic(&named.name) else { continue };
+        let whole =
+            of_topics.entry(topic.id).or_insert_with(|| stakes::of_deletion(&image, topic, Place::Topic(topic.id)));
+        for wanted in named.partitions.iter().filter(|_| !whole.is_empty()) {
+            let at = TopicPartition::new(topic.id, wanted.partition_index);
+            let place = Place::Below(at, if wanted.offset == -1 { Offset::MAX } else { wanted.offset });
+            guard.add((at, wanted.offset), || whole.iter().map(|it| stakes::Stake { place, ..it.clone() }).collect());
+        }
+    }
+    guard.check(cx, move |cx, refused| delete(cx, request, &refused))
+}
+
+fn delete(cx: &mut Context<'_>, request: DeleteRecordsRequest, refused: &Refused) -> Result<Step, WireError> {
     let image = cx.image();
     let deadline = deadline::after_ms(cx.now, request.timeout_ms);
     let mut waiting =
@@ -29,7 +51,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let mut results = Vec::with_capacity(topic.partitions.len());
         for (index, wanted) in topic.partitions.iter().enumerate() {
             let mut result = result(wanted.partition_index, ErrorCode::None);
-            match begin(cx, &image, &topic.name, wanted, deadline) {
+            match begin(cx, &image, &topic.name, wanted, deadline, refused) {
                 Ok(token) => waiting.expect(token, (at, index)),
                 Err(error) => result.error_code = error.code(),
             }
@@ -48,6 +70,7 @@ fn begin(
     topic: &str,
     wanted: &DeleteRecordsPartition,
     deadline: Instant,
+    refused: &Refused,
 ) -> Result<u64, ErrorCode> {
     let topic = cx.topic_for(Operation::Delete, image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index);
@@ -67,6 +90,9 @@ fn begin(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let partition = TopicPartition::new(topic.id, wanted.partition_index);
+    if let Some(error) = refused.get(&(partition, wanted.offset)).filter(|_| !passes_corruption) {
+        return Err(error.code);
+    }
     Ok(cx.call_partition(partition, PartitionOp::DeleteRecords { before: wanted.offset, deadline }))
 }
 

@@ -5,6 +5,7 @@ use millrace_pools::Owner;
 use millrace_types::{ErrorCode, Instant};
 
 use super::mutation_quota::Charges;
+use super::queue_guard::{self, Withheld};
 use super::referral::{self, Refusal};
 use super::{Context, Resume, Step, Waiting};
 use crate::call::{Answer, Call};
@@ -35,16 +36,26 @@ pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
         None => {}
     }
     if !cx.lacks_metadata() {
-        return submit(cx, command, timeout_ms, finish);
+        return guard(cx, command, timeout_ms, finish);
     }
     // The permission was checked without the cluster's ACLs. A command that changes nothing waits for the metadata, and
     // a client that those restrict has to ask again.
     let next: Continue = Box::new(move |cx, result| match result {
         CommandResult::Failed(_) => finish(cx, result),
         _ if cx.lacks_metadata() || cx.viewer().is_some() => finish(cx, failed(ErrorCode::RequestTimedOut)),
-        _ => Ok(submit(cx, command, timeout_ms, finish)),
+        _ => Ok(guard(cx, command, timeout_ms, finish)),
     });
     submit(cx, Command::DeleteTopics(DeleteTopics::default()), timeout_ms, next)
+}
+
+/// Submits the items of `command` that harm no jobs (queues Q15).
+fn guard(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
+    let stakes = queue_guard::of_command(&cx.image(), &command);
+    let step = stakes.check(cx, move |cx, refused| {
+        let withheld = Withheld::take(&mut command, refused);
+        Ok(submit(cx, command, timeout_ms, Box::new(move |cx, result| finish(cx, withheld.complete(result)))))
+    });
+    step.unwrap_or(Step::Close("the response cannot be encoded"))
 }
 
 fn submit(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {

@@ -6,8 +6,10 @@
 //! and one that begins a transaction for its coordinator.
 
 mod append;
+mod delayed;
 mod legacy;
 mod respond;
+mod scheduled;
 mod schemas;
 mod verify;
 mod waiting;
@@ -15,12 +17,11 @@ mod waiting;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
-use millrace_coordinator::DelayCapacity;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic, kinds};
 use millrace_mutation::mutation;
-use millrace_protocol::{BatchHeader, BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
+use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
@@ -47,9 +48,6 @@ const ZSTD_FROM: i16 = 7;
 /// First version that names topics by id, so that records for a deleted topic cannot reach a new one of the same name
 /// (KIP-516).
 const TOPIC_IDS_FROM: i16 = 13;
-
-/// A timestamp up to this far ahead is taken for a fast clock, and not for a delay.
-const SOON_MS: i64 = 1_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if cx.version < SERVED_FROM {
@@ -186,7 +184,7 @@ fn accept(
     }
     let records = records.unwrap_or_default();
     if target.topic.settings.is_scheduled {
-        check_delay_capacity(cx, partition, &records)?;
+        delayed::admit(cx, target.topic, &view, &records)?;
     }
     let admitted = cx.shared.logs.admit(target.image, target.topic, &records);
     admitted.map_err(|why| PartitionResult::explained(ErrorCode::KafkaStorageError, why))?;
@@ -197,27 +195,14 @@ fn accept(
     if cx.connection.clock_doubt == i64::MAX {
         limits.after_max_ms = i64::MAX;
     }
+    if target.topic.settings.is_scheduled {
+        scheduled::read_all_timestamps(&mut limits);
+    }
     let check = CheckJob::new(records, limits, cx.now.wall);
     let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
     let check = if is_undecided { check.refusing_conditions() } else { check };
     let Target { acks, deadline, .. } = target;
     Ok((Append { partition, acks, deadline, at, id: None, is_pipelined: false, awaits_election: !leads }, check))
-}
-
-/// Refuses the jobs for which a share group has no memory.
-fn check_delay_capacity(cx: &Context<'_>, partition: TopicPartition, batch: &[u8]) -> Result<(), PartitionResult> {
-    let is_delayed =
-        || BatchHeader::parse(batch).is_ok_and(|it| it.max_timestamp > cx.now.wall.saturating_add(SOON_MS));
-    let refused = match cx.shared.delays.room_in(partition, cx.now.instant) {
-        DelayCapacity::Full => "records",
-        DelayCapacity::Scarce if is_delayed() => "delayed records",
-        DelayCapacity::Scarce | DelayCapacity::Ample => return Ok(()),
-    };
-    let text = format!(
-        "The partition takes no more {refused}: the coordinator of a share group has no memory for its delayed jobs. \
-         Wait until some are due, or raise memory.budget.bytes. The refusal also ends 30 s after the group's last fetch."
-    );
-    Err(PartitionResult::explained(ErrorCode::PolicyViolation, text))
 }
 
 /// Returns the base offset that a batch names, and the batch with the base offset 0 that its validation demands.

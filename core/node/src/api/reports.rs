@@ -7,6 +7,7 @@
 //! later release can add fields.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,9 @@ const REOPENING_TAG: i32 = 10_005;
 
 /// The tag of the field with [`ReplicaReport::full_pool`], as text. Earlier releases ignore it.
 const POOL_TAG: i32 = 10_007;
+
+/// The tag of the field with [`ReplicaReport::full_queue`], as text. Earlier releases ignore it.
+const QUEUE_TAG: i32 = 10_016;
 
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
@@ -78,6 +82,8 @@ pub struct ReplicaReport {
     pub reopening: Option<String>,
     /// The name of a pool in which the topic's owner lacks the room for writes.
     pub full_pool: Option<String>,
+    /// See [`PartitionView::queue_refusal`].
+    pub full_queue: Option<String>,
     /// The voters, if the replica knows any.
     pub voters: Option<ReportedVoters>,
 }
@@ -132,6 +138,7 @@ impl ReplicaReport {
         Self {
             voters,
             full_pool: None,
+            full_queue: view.queue_refusal().map(Arc::unwrap_or_clone),
             log_end: view.log.log_end(),
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
@@ -151,6 +158,7 @@ impl ReplicaReport {
         tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
         tags.extend(self.reopening.clone().map(|text| (REOPENING_TAG, Bytes::from(text))));
         tags.extend(self.full_pool.clone().map(|text| (POOL_TAG, Bytes::from(text))));
+        tags.extend(self.full_queue.clone().map(|text| (QUEUE_TAG, Bytes::from(text))));
         if let Some(voters) = &self.voters {
             let mut bytes = Vec::new();
             Writer::<Reports>(&mut bytes).put(voters);
@@ -168,11 +176,23 @@ impl ReplicaReport {
         let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
-        let [violation, reopening, full_pool] = [VIOLATION_TAG, REOPENING_TAG, POOL_TAG]
+        let [violation, reopening, full_pool, full_queue] = [VIOLATION_TAG, REOPENING_TAG, POOL_TAG, QUEUE_TAG]
             .map(|tag| tags.get(&tag).map(|text| String::from_utf8_lossy(text).into_owned()));
         let in_sync = from.get("in sync").ok()?;
         let voters = tags.get(&VOTERS_TAG).and_then(|bytes| Reader::<Reports>::sharing(bytes).get("voters").ok());
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync, violation, reopening, full_pool, voters })
+        Some(Self {
+            log_end,
+            epoch,
+            leader,
+            max_lag,
+            faults,
+            in_sync,
+            violation,
+            reopening,
+            full_pool,
+            full_queue,
+            voters,
+        })
     }
 }
 

@@ -5,7 +5,11 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use millrace_coordinator::{
     ConsumerHeartbeatResult, GroupRequest, GroupResponse, Refusal, ShareHeartbeat, ShareRequest, ShareResponse,
+    ShareSettings,
 };
+use millrace_metadata::config::SHARE_WORKER_MAX_LOCK_MS;
+use millrace_metadata::membership::Feature;
+use millrace_protocol::LOCK_LIMIT_TAG;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
@@ -33,15 +37,27 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
         topics: request.subscribed_topic_names.map(|names| names.iter().map(|name| groups::text(name)).collect()),
     };
+    let limit = lock_limit(cx, &heartbeat.group);
     let heartbeat = GroupRequest::Share(ShareRequest::Heartbeat(heartbeat));
-    groups::ask(cx, Operation::Read, &request.group_id, heartbeat, |version, answer| {
-        let response = match answer {
+    groups::ask(cx, Operation::Read, &request.group_id, heartbeat, move |version, answer| {
+        let mut response = match answer {
             Ok(GroupResponse::Share(ShareResponse::Heartbeat(result))) => result.map_or_else(refused, accepted),
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),
             Err(error) => refused(error.into()),
         };
+        if let Some(millis) = limit.filter(|_| response.error_code == 0) {
+            response.unknown_tagged_fields.insert(LOCK_LIMIT_TAG, Bytes::copy_from_slice(&millis.to_be_bytes()));
+        }
         wire::encode_body(&response, version)
     })
+}
+
+/// For a queue, the milliseconds for which heartbeats keep a lock.
+fn lock_limit(cx: &Context<'_>, group: &str) -> Option<i64> {
+    let image = cx.directory.image();
+    let is_queue = image.is_queue(group) && image.membership().supports(Feature::SlowJobs);
+    let own = image.group_configs().get(group).filter(|_| is_queue)?;
+    Some(SHARE_WORKER_MAX_LOCK_MS.set_in(own).unwrap_or(ShareSettings::MAX_LOCK_MS))
 }
 
 fn refused(refusal: Refusal) -> ShareGroupHeartbeatResponse {

@@ -19,7 +19,7 @@ use decisions::Decisions;
 pub(crate) use decisions::Viewer;
 pub(crate) use last_batches::BatchId;
 use last_batches::LastBatches;
-pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
+pub(crate) use share_sessions::{ParkedSessions, ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
 use crate::fault::InjectedError;

@@ -244,6 +244,7 @@ impl<S: Shard> Coordinator<S> {
             Phase::Loading(..) => {}
             Phase::Waiting { .. } if !is_elsewhere => {}
             Phase::Serving(..) => {
+                self.early.take_if(S::makes_room).into_iter().for_each(|(from, read)| self.admit(now, from, read, out));
                 self.early.take().into_iter().for_each(|(from, request)| self.request(now, from, request, out));
             }
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {

@@ -42,6 +42,13 @@ impl<R> EarlyRequests<R> {
         std::mem::take(&mut self.requests)
     }
 
+    /// Removes and returns the requests that are `wanted`.
+    pub(super) fn take_if(&mut self, wanted: fn(&R) -> bool) -> VecDeque<(ReplyTo, R)> {
+        let (taken, others) = self.requests.drain(..).partition(|(_, request)| wanted(request));
+        self.requests = others;
+        taken
+    }
+
     /// Takes the requests that have waited too long.
     pub(super) fn expire(&mut self, now: Instant) -> VecDeque<(ReplyTo, R)> {
         if self.deadline() <= now { std::mem::take(&mut self.requests) } else { VecDeque::new() }

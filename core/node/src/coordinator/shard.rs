@@ -39,6 +39,12 @@ pub trait Shard: Debug + Sized {
         false
     }
 
+    /// Whether `request` is a read without which a full disk may get no room. There, the first write after each load
+    /// fails, with all replies behind it. So such a read goes first, and the load stands for its confirmation.
+    fn makes_room(_request: &Self::Request) -> bool {
+        false
+    }
+
     /// Takes over what the log does not store from the previous shard, if this broker has remained the leader.
     fn inherit(&mut self, _previous: &mut Self) {}
 

@@ -8,7 +8,8 @@ use millrace_metadata::config::{
     CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
     GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
-    SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
+    SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS, SHARE_WORKER_CONCURRENCY,
+    SHARE_WORKER_MAX_LOCK_MS,
 };
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
@@ -119,10 +120,17 @@ impl Catalog for ImageCatalog {
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
         let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
         let count = |key: GroupKey<i64>| i16::try_from(key.set_in(overrides)?).ok();
+        let is_queue = self.image.is_queue(group) && self.image.membership().supports(Feature::SlowJobs);
+        let defaults = if is_queue { defaults.for_queue() } else { defaults };
+        let lock_duration = millis(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration);
+        let max_lock_duration = millis(SHARE_WORKER_MAX_LOCK_MS);
         ShareSettings {
             session_timeout: millis(SHARE_SESSION_TIMEOUT_MS).unwrap_or(defaults.session_timeout),
             heartbeat_interval: millis(SHARE_HEARTBEAT_INTERVAL_MS).unwrap_or(defaults.heartbeat_interval),
-            lock_duration: millis(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration),
+            is_queue,
+            lock_duration: max_lock_duration.map_or(lock_duration, |max| max.min(lock_duration)),
+            max_lock_duration: max_lock_duration.unwrap_or(defaults.max_lock_duration),
+            concurrency: SHARE_WORKER_CONCURRENCY.set_in(overrides).unwrap_or(defaults.concurrency),
             delivery_limit: count(SHARE_DELIVERY_COUNT_LIMIT).unwrap_or(defaults.delivery_limit),
             max_locks: count(SHARE_PARTITION_MAX_RECORD_LOCKS).map_or(defaults.max_locks, i64::from),
             max_size: defaults.max_size,

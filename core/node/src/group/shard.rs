@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
     Catalog, CheckpointCursor, FetchOffsets, GroupConfig, GroupPools, GroupRequest, GroupResponse, GroupShard, Outcome,
-    WriteResult,
+    ShareCall, ShareRequest, WriteResult,
 };
 use millrace_metadata::config::OFFSETS_RETENTION_MINUTES;
 use millrace_metadata::membership::Feature;
@@ -96,6 +96,14 @@ impl Shard for GroupShard {
 
     fn needs_confirmation(request: &GroupRequest) -> bool {
         matches!(request, GroupRequest::Fetch(fetch) if is_for_consumer(fetch))
+            // With an old state, a promotion would repeat finished jobs.
+            || matches!(request, GroupRequest::Share(ShareRequest::Export(_)))
+            // A deposed coordinator does not know of offsets that were moved back.
+            || matches!(request, GroupRequest::Share(ShareRequest::Backlog(..)))
+    }
+
+    fn makes_room(request: &GroupRequest) -> bool {
+        matches!(request, GroupRequest::Share(ShareRequest::Backlog(..) | ShareRequest::Call(_, ShareCall::CountJobs)))
     }
 
     fn failed(error: ErrorCode) -> GroupResponse {

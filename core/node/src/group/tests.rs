@@ -358,3 +358,20 @@ fn a_sole_replica_tells_offsets_after_its_log_has_failed() {
     host.fault = Some(Fault::Unconfirmed(ErrorCode::KafkaStorageError));
     assert_eq!(host.offset(0), 5);
 }
+
+#[test]
+fn retention_gets_its_answer_while_every_write_fails() {
+    use millrace_coordinator::{BacklogQuery, ShareRequest};
+    let mut host = Host::new();
+    host.core.may_probe = true;
+    // The third write waits for the next load.
+    for offset in 0..3 {
+        host.fault = Some(Fault::Refused(ErrorCode::KafkaStorageError));
+        host.ask(commit(&[(0, offset)], ""));
+    }
+    let (epochs, nonces) = (Vec::new(), Vec::new());
+    let query = BacklogQuery { partition: host.partition, leader_epoch: 1, process: 1, epochs, nonces };
+    let token = host.ask(GroupRequest::Share(ShareRequest::Backlog("q".into(), Box::new(query))));
+    host.advance(100);
+    assert!(matches!(host.responses.get(&token), Some(GroupResponse::Share(_))));
+}

@@ -8,7 +8,7 @@ use millrace_cluster::calls::{
 };
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
-use millrace_coordinator::{GroupRequest, Import, ShareCall, ShareRequest};
+use millrace_coordinator::{BacklogQuery, GroupRequest, Import, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
 use millrace_tier::point::PointCall;
@@ -71,9 +71,9 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             };
             Call::Transaction(number, request)
         }
-        RoutedCall::Share { group, body } => match ShareCall::decode(&body) {
-            Ok(call) => Call::Group(number, GroupRequest::Share(ShareRequest::Call(group, call))),
-            Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
+        RoutedCall::Share { group, body } => match share_request(group, &body) {
+            Some(request) => Call::Group(number, GroupRequest::Share(request)),
+            None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
         RoutedCall::Import { group, body } => match Import::decode(&body) {
             Ok(import) => Call::Group(number, GroupRequest::Import(group, import)),
@@ -85,7 +85,9 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             // A new leader's high watermark may be below that of its predecessor.
             let view = host.context().front.directory.partition(&partition);
             let view = view.filter(|view| view.leader_epoch().is_some() && view.reports_latest());
-            let found = view.map(|view| RoutedAnswer::Data(view.log.high_watermark().to_be_bytes().to_vec().into()));
+            // Release 0.1.3 sends and reads only the first offset.
+            let offsets = view.map(|view| [view.log.high_watermark(), view.log.log_start()]);
+            let found = offsets.map(|it| RoutedAnswer::Data(it.map(i64::to_be_bytes).concat().into()));
             return reply(from, Answer::Routed(found.unwrap_or_else(|| call.without_receiver())), host);
         }
         RoutedCall::Point(partition, body) => match PointCall::decode(&body) {
@@ -108,6 +110,13 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
         }
     };
     host.send(Message::call(from, call));
+}
+
+fn share_request(group: Arc<str>, body: &[u8]) -> Option<ShareRequest> {
+    Some(match ShareCall::decode(body) {
+        Ok(call) => ShareRequest::Call(group, call),
+        Err(_) => ShareRequest::Backlog(group, Box::new(BacklogQuery::decode(body).ok()?)),
+    })
 }
 
 /// Runs the core of the calls between brokers, on the thread of the sessions.

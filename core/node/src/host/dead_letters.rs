@@ -78,16 +78,17 @@ fn compose(
         }
     };
     let (mut downloads, mut read) = (Downloads::default(), Read::default());
-    if envelope.copies {
-        let mut tiers = BothTiers {
-            front: &front,
-            view: &view,
-            consumer: READER,
-            client: None,
-            now: now.instant,
-            downloads: &mut downloads,
-        };
-        let found = jobs.iter().take_while(|job| read.find(&mut tiers, &view, job)).count();
+    let mut tiers = BothTiers {
+        front: &front,
+        view: &view,
+        consumer: READER,
+        client: None,
+        now: now.instant,
+        downloads: &mut downloads,
+    };
+    let found = jobs.iter().take_while(|job| read.find(&mut tiers, &view, job)).count();
+    // Without a copy, an unreadable record costs its dead letter only the timestamp.
+    if envelope.copies || read.problem.take().is_none() {
         jobs.truncate(found);
     }
     if downloads.awaited.is_some() {
@@ -99,7 +100,9 @@ fn compose(
         read.cold.drain(..).for_each(WarmJob::run);
         let is_intact = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|header| header.is_checksum_valid(batch));
         let mut dead_letters = DeadLetters::default();
-        if read.batches.iter().all(is_intact) {
+        let count = read.batches.len();
+        read.batches.retain(is_intact);
+        if read.batches.len() == count || !envelope.copies {
             dead_letters = envelope.compose(&jobs, &read.batches, now.wall);
         } else {
             read.problem = Some("a batch is corrupt".to_owned());

@@ -173,6 +173,7 @@ pub(super) fn answer_message(to: ReplyTo, answer: Answer) -> Option<Message> {
         Caller::GroupCoordinator(number) => to_coordinator(CoordinatorId::Group(number), answer),
         Caller::TransactionCoordinator(number) => to_coordinator(CoordinatorId::Transaction(number), answer),
         Caller::Calls => Message::Calls(CallsEvent::Answer { token, answer: answer.routed() }),
+        Caller::Queues => Message::Metadata(MetadataInput::QueueAnswered(token, answer.routed())),
         Caller::Hanging => Message::Metadata(MetadataInput::Hanging(answer.routed())),
         // The metadata core makes no calls.
         Caller::Metadata => return None,

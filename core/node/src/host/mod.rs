@@ -9,6 +9,7 @@
 //! | `hanging.rs` | the search for transactions that no coordinator will end |
 //! | `keeper.rs` | the check of the remote store, and the purges in it |
 //! | `dead_letters.rs` | composes and appends dead letters |
+//! | `queues.rs` | the questions of leaders for the unfinished jobs of queues |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -36,6 +37,7 @@ mod metadata;
 mod opened_log;
 mod operations;
 mod partition;
+mod queues;
 mod remembered;
 mod seeding;
 mod sessions;

@@ -12,7 +12,7 @@ use millrace_types::{ErrorCode, Instant, Now, TopicPartition};
 
 use super::announcer::{Announcement, Announcer};
 use super::message::reply;
-use super::{Address, Host, Message, SupervisorEvent, WalWrite};
+use super::{Address, Host, Message, MetadataInput, SupervisorEvent, WalWrite};
 use crate::call::Answer;
 use crate::coordinator::CoordinatorEvent;
 use crate::metadata_core::MetadataEvent;
@@ -193,6 +193,9 @@ impl HostedPartition {
                 }
                 ReplicaEffect::TargetReached { epoch, voters } => {
                     host.send(MetadataEvent::TargetReached { partition, epoch, voters }.into());
+                }
+                ReplicaEffect::AskQueue(question) => {
+                    host.send(Message::Metadata(MetadataInput::AskQueue(partition, question)));
                 }
                 ReplicaEffect::Forced { token, result } => host.forced(token, result),
                 ReplicaEffect::Timer(at) => host.set_timer(Address::Replica(partition), at),

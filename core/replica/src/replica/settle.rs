@@ -10,6 +10,7 @@ use super::Replica;
 use crate::event::ReplicaEffect;
 use crate::leadership;
 use crate::lifecycle::Phase;
+use crate::queues::Queues;
 use crate::state::State;
 use crate::tiering::Tiering;
 
@@ -57,18 +58,7 @@ impl Replica {
         self.requests.expire(now, &self.state, out);
         self.tier(now, out);
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
-            // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only
-            // when its leader reports a higher log start offset.
-            let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
-            // A leader does not wait for its epoch to be committed, since full followers may need the room for that.
-            let deletable = (is_local && self.state.leads()).then(|| self.state.raft.high_watermark());
-            if let Some(wanted) = self.state.log.delete_old(now, deletable, out) {
-                let wanted = self.requests.below_locks(wanted, now, &self.state);
-                let allowed = self.requests.deletable(wanted, &self.state);
-                self.state.log.retain_from(now, wanted, allowed, out);
-            }
-            self.state.log.note_start();
-            self.state.log.hurry(now);
+            self.retain(now, out);
         }
         if self.state.lifecycle.is_running() {
             self.state.log.flush_if_due(now, out);
@@ -89,6 +79,24 @@ impl Replica {
         self.serving.windows.follow(&self.state.raft);
         self.count_memory(now, out);
         self.schedule(now, out);
+    }
+
+    /// Applies retention. The replica runs, and its log is not being truncated.
+    fn retain(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only
+        // when its leader reports a higher log start offset.
+        let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
+        // A leader does not wait for its epoch to be committed, since full followers may need the room for that.
+        let deletable = (is_local && self.state.leads()).then(|| self.state.raft.high_watermark());
+        let remote = self.tiering.as_deref_mut().and_then(Tiering::take_expired);
+        let expired = self.state.log.delete_old(now, deletable, out).max(remote);
+        if let Some(wanted) = Queues::spare(&mut self.queues, now.instant, expired, &self.state, out) {
+            let wanted = self.requests.below_locks(wanted, now, &self.state);
+            let allowed = self.requests.deletable(wanted, &self.state);
+            self.state.log.retain_from(now, wanted, allowed, out);
+        }
+        self.state.log.note_start();
+        self.state.log.hurry(now);
     }
 
     /// The check of retention wakes an idle replica often enough for the early expiry of its producers.
@@ -239,6 +247,7 @@ impl Replica {
             next = next.min(self.state.log.deadline()).min(self.integrity.deadline()).min(self.eligibility.deadline());
             next = next.min(self.state.log.compaction_deadline()).min(self.requests.keys_deadline(&self.state));
             next = next.min(self.tiering.as_ref().map_or(Instant::NEVER, |tiering| tiering.deadline()));
+            next = next.min(self.queues.as_ref().map_or(Instant::NEVER, |queues| queues.deadline(&self.state)));
         }
         self.wake_at(timer_for(next, now.instant), out);
     }

@@ -105,6 +105,8 @@ pub struct Cluster {
     pub(super) gone: BTreeSet<usize>,
     /// The metadata epochs of the reassignments that leaders have reported as complete, in order.
     pub reached: Vec<u64>,
+    /// The answers of the queues. A call to any other queue fails.
+    pub jobs: BTreeMap<&'static str, crate::UnfinishedJobs>,
     /// The results of forced configurations, in order.
     pub forced: Vec<Result<ForceResult, ForceRefusal>>,
     /// If set, a second response with the same records is dropped outside a stream, as a broker's sessions do. Holds
@@ -179,6 +181,7 @@ impl Cluster {
             target: None,
             gone: BTreeSet::new(),
             reached: Vec::new(),
+            jobs: BTreeMap::new(),
             forced: Vec::new(),
             answered: None,
             violations: None,
@@ -326,7 +329,7 @@ impl Cluster {
             (None, Some(witness)) => witness.step(now, event, &mut effects),
             (None, None) => return,
         }
-        let partition = self.partition;
+        let (partition, mut questions) = (self.partition, Vec::new());
         for effect in effects {
             let Some(effect) = self.nodes[at].storage.take(partition, effect) else {
                 self.work_soon(at);
@@ -337,6 +340,7 @@ impl Cluster {
                     assert!(self.answers.insert(to.token, answer).is_none(), "a call is answered once");
                 }
                 ReplicaEffect::Send { to, message, records, .. } => self.send(at, to, message, records),
+                ReplicaEffect::AskQueue(question) => questions.push(question),
                 ReplicaEffect::TargetReached { epoch, .. } => self.reached.push(epoch),
                 ReplicaEffect::Forced { result, .. } => self.forced.push(result),
                 ReplicaEffect::Store { ticket, request, .. } => self.nodes[at].storage.calls.push((ticket, request)),
@@ -350,6 +354,10 @@ impl Cluster {
             }
         }
         self.remove_retired(at);
+        for question in questions {
+            let jobs = self.jobs.get(&*question.queue).copied();
+            self.step(at, ReplicaEvent::QueueAnswered(question, jobs));
+        }
     }
 
     fn work_soon(&mut self, at: usize) {

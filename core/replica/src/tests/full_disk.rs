@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_storage::{CrashKind, Disk, LogConfig, Reserve};
+use millrace_storage::{CrashKind, Disk, LogConfig, QueueConfig, Reserve};
 use millrace_types::Instant;
 
 use crate::ReplicaEvent;
@@ -119,6 +119,23 @@ fn deleted_records_make_room_on_all_replicas() {
 fn a_lower_retention_makes_room_on_all_replicas() {
     walk(false, lower_retention);
     walk(true, lower_retention);
+}
+
+#[test]
+fn only_finished_jobs_make_room() {
+    walk(false, |cluster, leader| {
+        let queues = Some(Arc::new(QueueConfig { names: vec!["a".into()], max_bytes: u64::MAX }));
+        for at in 0..3 {
+            let replication = crate::Replication { min_in_sync: 2, ..Default::default() };
+            let log = Box::new(LogConfig { queues: queues.clone(), ..config(0) });
+            cluster.step(at, ReplicaEvent::Configure { log, replication });
+        }
+        for start in [0, 18] {
+            cluster.jobs.insert("a", crate::UnfinishedJobs { start, next: start, between: 0 });
+            (0..12).for_each(|_| tick(cluster));
+            assert_eq!(cluster.view(leader).log.log_start(), start);
+        }
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tiered storage on three replicas: uploads, deposed leaders, retention, and replicas that begin at the tail.
 
+mod queues;
 mod repair;
 mod stage;
 

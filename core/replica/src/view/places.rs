@@ -10,12 +10,25 @@ use super::PartitionView;
 
 /// The most epochs whose nonces a view holds.
 const MAX_NONCES: usize = 256;
+/// The most leader epochs that a coordinator is told of one log.
+const MAX_EPOCHS: usize = 256;
 
 impl PartitionView {
     /// The last epochs that have a nonce (rule R24), in ascending order, as of this replica's latest election.
     #[must_use]
     pub fn nonces(&self) -> Arc<Vec<(LeaderEpoch, u32)>> {
         self.nonces.load_full().unwrap_or_default()
+    }
+
+    /// Returns the last leader epochs of the log with their first offsets. The last of them is `own`.
+    #[must_use]
+    pub fn last_epochs(&self, own: LeaderEpoch) -> Vec<(LeaderEpoch, Offset)> {
+        let mut all = self.log.epochs().entries().to_vec();
+        all.retain(|(epoch, _)| *epoch <= own);
+        if all.last().is_none_or(|(epoch, _)| *epoch < own) {
+            all.push((own, self.log.log_end()));
+        }
+        all.split_off(all.len().saturating_sub(MAX_EPOCHS))
     }
 
     pub(crate) fn set_nonces(&self, raft: &Raft) {

@@ -288,6 +288,7 @@ impl Core for Witness {
             | ReplicaEvent::Change(_)
             | ReplicaEvent::HoldCampaign(_)
             | ReplicaEvent::ProcessHangs(_)
+            | ReplicaEvent::QueueAnswered(..)
             | ReplicaEvent::DiskFull
             | ReplicaEvent::Leave
             | ReplicaEvent::Stop => {}

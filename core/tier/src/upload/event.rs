@@ -49,6 +49,8 @@ pub enum UploadEffect {
     Pack(Ticket, Pack),
     /// Raise the log start offset.
     RaiseStart(Offset),
+    /// Raise the log start offset towards this one, as far as the topic's queues allow (queues Q16).
+    Expired(Offset),
 }
 
 impl UploadContext<'_> {

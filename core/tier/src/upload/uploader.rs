@@ -402,6 +402,11 @@ impl Uploader {
     })]
     fn expire(&mut self, expired: &[Entry], context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) {
         match expired.last() {
+            // Uploads must not wait for a log start offset that may not come.
+            Some(last) if context.log.config().queues.is_some() => {
+                out.push(UploadEffect::Expired(last.end));
+                self.next_retention = context.now.instant.after(context.check_interval);
+            }
             Some(last) => self.raise_start(last.end, context, out),
             None => self.next_retention = self.line.deadline(context.now.instant).after(context.check_interval),
         }

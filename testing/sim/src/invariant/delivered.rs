@@ -9,6 +9,10 @@
 //!   after a confirmed acceptance, and no two members get a record by one lock.
 //! - `locked`: a lock lasts for its whole time, while its session, its member and its leader do.
 //!
+//! In a queue, the last holder may also accept a job after its lock, and the close of a session may take a delivery
+//! back. Without order, so may the recall of a stuck worker's buffer. A lock outlasts its leader, and a refused
+//! acknowledgement applies its valid parts.
+//!
 //! After a log has lost records, its offsets have new ones. The checker then judges that partition by its final log.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +24,7 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::queued::{DeadLetters, Facts};
 use super::{FinalLog, violation};
-use crate::ledger::{DeliveryState, Hold, InFlight};
+use crate::ledger::{DeliveryState, Hold, InFlight, ShareLog};
 use crate::observed::{Part, Partition, Value, Violation};
 use crate::options::{MAX_LOCKS, ShareOptions};
 use crate::queue::Micros;
@@ -141,8 +145,10 @@ pub struct Deliveries {
     pub states: BTreeMap<Part, DeliveryState>,
     /// The end of the part of `__consumer_offsets` and of the dead-letter topic that the checker has read.
     pub read_to: BTreeMap<TopicPartition, Offset>,
-    /// The committed delayed jobs of each partition.
-    pub delayed: BTreeMap<TopicPartition, BTreeSet<Offset>>,
+    /// The group's committed records.
+    pub log: ShareLog,
+    /// The members that have asked to close a share session.
+    pub closers: BTreeSet<String>,
     /// The dead letters.
     pub dead_letters: DeadLetters,
     /// The latest time that any broker's wall clock has shown.
@@ -174,8 +180,8 @@ impl Deliveries {
     ) -> Result<(), Violation> {
         let before = self.states.insert(part.clone(), state.clone());
         let before = before.unwrap_or_else(|| self.beginning(part, &state, own));
-        if state.in_flight.values().filter(|record| record.hold != Some(Hold::Delayed)).count() > MAX_LOCKS {
-            return violation("counted", format!("{part} has {} records in flight", state.in_flight.len()));
+        if state.places > MAX_LOCKS {
+            return violation("counted", format!("{part} has {} records in flight", state.places));
         }
         let last = state.in_flight.iter().filter(|(_, record)| record.count >= own.delivery_limit);
         last.for_each(|(offset, _)| self.stories.entry((part.clone(), *offset)).or_default().has_reached_limit = true);
@@ -189,12 +195,12 @@ impl Deliveries {
         if let Some(offset) = state.in_flight.keys().find(|at| is_finished(&before, **at)) {
             return violation("finished", format!("{part} {offset} was finished, and is in flight again"));
         }
-        let (fresh, has_new_leader) =
-            (InFlight { count: 0, holder: None, hold: None }, state.leader_epoch > before.leader_epoch);
+        let (fresh, is_queue) = (InFlight { count: 0, holder: None, hold: None }, own.queue.is_some());
+        let ends_locks = state.leader_epoch > before.leader_epoch && !(is_queue && before.leader_epoch > 0);
         let known = before.in_flight.iter().map(|(offset, old)| (*offset, old));
         for (offset, old) in known.chain((before.next..state.next).map(|offset| (offset, &fresh))) {
             let new = state.in_flight.get(&offset);
-            if new == Some(old) && !has_new_leader {
+            if new == Some(old) && !ends_locks {
                 continue;
             }
             let story = self.stories.entry((part.clone(), offset)).or_default();
@@ -204,7 +210,11 @@ impl Deliveries {
                 continue;
             };
             let count = old.count + i16::from(new.holder.is_some());
-            let is_undone = old.holder.is_some() && new.count == count - 1 && (has_new_leader || story.take_back());
+            let is_void = story.grants.last().is_some_and(|grant| {
+                grant.leader_epoch < state.leader_epoch
+                    || own.queue.is_some_and(|queue| !queue.is_ordered || self.closers.contains(&grant.member))
+            });
+            let is_undone = old.holder.is_some() && new.count == count - 1 && (is_void || story.take_back());
             if (new.count != count && !is_undone) || new.count > own.delivery_limit {
                 return violation("counted", format!("{part} {offset} goes from {old:?} to {new:?}: {story:?}"));
             }
@@ -236,10 +246,13 @@ impl Deliveries {
         let is_decided = |(member, decision): &(String, Acknowledgement)| {
             old.holder.as_ref() == Some(member) && (*decision == Acknowledgement::Accept || !has_dead_letters)
         };
-        if matches!(old.hold, Some(Hold::Dead { .. })) {
+        let last = story.grants.last().filter(|_| own.queue.is_some());
+        if last.is_some_and(|grant| story.finishers.contains(&(grant.member.clone(), Acknowledgement::Accept))) {
+            self.counts.decided += 1;
+        } else if matches!(old.hold, Some(Hold::Dead { .. })) {
             self.counts.dead_lettered += 1;
             if !self.dead_letters.has(part, offset) {
-                return violation("lettered", format!("{part} {offset} is finished without its letter"));
+                return violation("lettered", format!("{part} {offset} is finished without its letter: {story:?}"));
             }
         } else if story.finishers.iter().any(is_decided) {
             self.counts.decided += 1;
@@ -353,7 +366,7 @@ impl Deliveries {
     }
 
     /// Checks the lock of a record whose acknowledgement the coordinator has confirmed or `is_refused`. Either answer
-    /// shows that the member's session has lasted until then.
+    /// shows that the member's session has lasted until then, except in a queue.
     ///
     /// # Errors
     /// The lock has ended before the member's decision, or was not honoured, although its time was not over.
@@ -370,14 +383,17 @@ impl Deliveries {
         let mut grants = story.grants.iter().filter(|it| (&it.member, it.count) == (&decided.member, decided.count));
         // After a change of the leader, a member can have two locks with one count.
         let (Some(grant), None) = (grants.next(), grants.next()) else { return Ok(()) };
+        // A queue without order ends a lock three heartbeat intervals after its connection.
+        let grace = own.queue.filter(|queue| !queue.is_ordered).map(|_| 3 * (own.session_timeout_ms / 5).min(1_000));
         // The clock of a coordinator is at most 2 % fast.
-        let is_over = now >= decided.asked + own.lock_ms * 970;
+        let is_over = now >= decided.asked + own.lock_ms.min(grace.unwrap_or(u64::MAX)) * 970;
         let was_removed = self.removed.get(&decided.member).is_some_and(|at| *at >= decided.asked);
         if is_over || was_removed || state.leader_epoch > grant.leader_epoch {
             return Ok(());
         }
         self.counts.timely += 1;
-        if is_refused || grant.ended.is_some_and(|at| at < decided.at) {
+        let is_ignored = is_refused && (own.queue.is_none() || grant.ended.is_none());
+        if is_ignored || grant.ended.is_some_and(|at| at < decided.at) {
             let (part, offset) = record;
             return violation("locked", format!("{part} {offset}: {decided:?} is refused: {is_refused}; {story:?}"));
         }

@@ -31,6 +31,7 @@ pub mod idempotent;
 pub mod imported;
 pub mod in_sync;
 pub mod isolation;
+pub mod jobs;
 pub mod kept;
 pub mod latest;
 pub mod leased;

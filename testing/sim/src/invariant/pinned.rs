@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use millrace_backup::restore::Plan;
 use millrace_backup::{Backup, SavedGroup};
+use millrace_coordinator::Deliveries;
 use millrace_metadata::SCHEMAS;
 use millrace_tier::restore::pinned;
 use millrace_tier::{MemoryStore, Name, PartitionPath};
@@ -135,8 +136,12 @@ impl Content {
     pub fn groups(&self) -> BTreeMap<String, SavedGroup> {
         let mut groups = self.point.groups.clone();
         groups.retain(|_, group| {
-            group.offsets.retain_mut(|(name, number, offset, _)| {
-                *offset = self.log(name, *number).offsets.end.min(*offset);
+            group.offsets.retain_mut(|(name, number, offset, text)| {
+                let end = self.log(name, *number).offsets.end;
+                *offset = end.min(*offset);
+                if group.is_share {
+                    *text = Deliveries::cut(text, end);
+                }
                 self.point.topics.iter().any(|topic| topic.name == *name)
             });
             !group.offsets.is_empty()
@@ -153,7 +158,11 @@ impl Content {
         let held: BTreeMap<_, _> = topics.map(|topic| (&topic.name, topic)).collect();
         let found: BTreeMap<_, _> = plan.topics.iter().map(|topic| (&topic.saved.name, &topic.saved)).collect();
         let held = (held, &self.point.settings, self.groups());
-        let found = (found, &plan.metadata().1.settings, plan.offsets().0);
+        // The invariant `carried` checks the settings that return with a queue.
+        let mut groups = plan.offsets().0;
+        groups.retain(|_, group| !group.offsets.is_empty());
+        groups.values_mut().for_each(|group| group.settings.clear());
+        let found = (found, &plan.metadata().1.settings, groups);
         if found == held { Ok(()) } else { Err(format!("it restores {found:?} instead of {held:?}")) }
     }
 

@@ -74,7 +74,9 @@ impl Facts<'_> {
         state: &DeliveryState,
     ) -> Result<(), Violation> {
         let (part, wall) = (self.part, self.wall);
-        if matches!(old.hold, Some(Hold::Backoff(end)) if end > wall && new.hold != old.hold && !self.has_jumps) {
+        // A new coordinator limits each back-off by its own wall clock, which may be behind.
+        let has_ended = !matches!(new.hold, Some(Hold::Backoff(_)));
+        if matches!(old.hold, Some(Hold::Backoff(end)) if end > wall && has_ended && !self.has_jumps) {
             return violation("early", format!("{part} {offset} goes from {old:?} to {new:?} at {wall}"));
         }
         if new.holder.is_none() {

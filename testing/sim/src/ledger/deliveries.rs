@@ -2,8 +2,7 @@
 //!
 //! They are decoded here, so that a mistake in the broker's own codec cannot hide itself.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, Bytes};
 use millrace_protocol::take_unsigned;
@@ -18,7 +17,9 @@ const MEMBER: i16 = 10;
 /// The record type of one partition's delivery state.
 const DELIVERY: i16 = 1_000;
 /// The record type of a page of delayed jobs.
-const PAGE: i16 = 1_001;
+const DELAYED: i16 = 1_001;
+/// The record type of a page of parked jobs.
+const PARKED: i16 = 1_002;
 
 /// A record in flight.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,53 +53,104 @@ pub struct DeliveryState {
     pub next: Offset,
     /// The newest leader epoch that the coordinator knows.
     pub leader_epoch: LeaderEpoch,
-    /// The records in flight.
+    /// The records in flight, with the delayed and the parked jobs.
     pub in_flight: BTreeMap<Offset, InFlight>,
+    /// The number of them that take a place in flight.
+    pub places: usize,
 }
 
-/// The meaning of one record for the checkers of a share group.
+/// A committed change of a share group.
 #[derive(Debug)]
 pub enum ShareChange {
     /// The member with this id has left, or was removed.
     Removed(String),
     /// A partition has a new state, or none any more.
     Delivery(TopicPartition, Option<DeliveryState>),
-    /// The delayed jobs of a partition in this range are now those with these offsets.
-    Delayed(TopicPartition, Range<Offset>, Vec<Offset>),
-    /// The record concerns something else.
-    Other,
 }
 
-impl ShareChange {
-    /// Decodes `record` of a run that has one share group. Returns `None` if the record is malformed.
-    #[must_use]
-    pub fn decode(record: &Record) -> Option<Self> {
-        let mut key = record.key.clone()?;
-        let kind = key.try_get_i16().ok()?;
-        if !matches!((kind, &record.value), (MEMBER, None) | (DELIVERY | PAGE, _)) {
-            return Some(Self::Other);
+type Page = Vec<(Offset, InFlight)>;
+
+/// The latest records of a run's only share group.
+#[derive(Debug, Default)]
+pub struct ShareLog {
+    states: BTreeMap<TopicPartition, DeliveryState>,
+    /// The pages by partition, record type and number.
+    pages: BTreeMap<(TopicPartition, i16, i64), Page>,
+}
+
+impl ShareLog {
+    /// Reads the `records` of a batch. Returns `None` if one is malformed.
+    ///
+    /// A state and the pages behind it are one change, since jobs move between them. A page that only loses or
+    /// reschedules jobs may come before its state, and is valid without it.
+    pub fn read(&mut self, records: &[Record]) -> Option<Vec<ShareChange>> {
+        let (mut changes, mut pending, mut seen) = (Vec::new(), None, BTreeSet::new());
+        for record in records {
+            let mut key = record.key.clone()?;
+            let kind = key.try_get_i16().ok()?;
+            if !matches!((kind, &record.value), (MEMBER, None) | (DELIVERY | DELAYED | PARKED, _)) {
+                continue;
+            }
+            let _group = string(&mut key)?;
+            if kind == MEMBER {
+                changes.extend(pending.take().map(|partition| self.change(partition)));
+                changes.push(ShareChange::Removed(string(&mut key)?));
+                continue;
+            }
+            let topic = TopicId(Uuid::from_u128(key.try_get_u128().ok()?));
+            let partition = TopicPartition::new(topic, key.try_get_i32().ok()?);
+            let number = if kind == DELIVERY { 0 } else { key.try_get_i64().ok()? };
+            if kind == DELIVERY || pending != Some(partition) || seen.contains(&(kind, number)) {
+                changes.extend(pending.replace(partition).map(|partition| self.change(partition)));
+                seen.clear();
+            }
+            seen.insert((kind, number));
+            match (kind, record.value.clone()) {
+                (DELIVERY, Some(value)) => drop(self.states.insert(partition, state(value)?)),
+                (DELIVERY, None) => drop(self.states.remove(&partition)),
+                (_, Some(value)) => drop(self.pages.insert((partition, kind, number), page(kind, 64 * number, value)?)),
+                (_, None) => drop(self.pages.remove(&(partition, kind, number))),
+            }
         }
-        let _group = string(&mut key)?;
-        if kind == MEMBER {
-            return Some(Self::Removed(string(&mut key)?));
+        changes.extend(pending.map(|partition| self.change(partition)));
+        Some(changes)
+    }
+
+    fn change(&self, partition: TopicPartition) -> ShareChange {
+        let mut state = self.states.get(&partition).cloned();
+        if let Some(state) = &mut state {
+            let pages = self.pages.range((partition, DELAYED, 0)..=(partition, PARKED, i64::MAX));
+            state.in_flight.extend(pages.flat_map(|(_, jobs)| jobs).cloned());
         }
-        let topic = TopicId(Uuid::from_u128(key.try_get_u128().ok()?));
-        let partition = TopicPartition::new(topic, key.try_get_i32().ok()?);
-        if kind == PAGE {
-            let first = 64 * key.try_get_i64().ok()?;
-            let offsets = record.value.clone().map_or(Some(Vec::new()), |value| page(first, value))?;
-            return Some(Self::Delayed(partition, first..first + 64, offsets));
-        }
-        let Some(value) = record.value.clone() else { return Some(Self::Delivery(partition, None)) };
-        Some(Self::Delivery(partition, Some(state(value)?)))
+        ShareChange::Delivery(partition, state)
     }
 }
 
-fn page(first: Offset, mut value: Bytes) -> Option<Vec<Offset>> {
+/// Decodes a stored hold. A job that waits for its key has none, as in flight.
+const fn hold(time: i64) -> Option<Hold> {
+    match time {
+        0.. => Some(Hold::Backoff(time)),
+        -2..0 => Some(Hold::Dead { is_rejected: time == -1 }),
+        _ => None,
+    }
+}
+
+fn page(kind: i16, first: Offset, mut value: Bytes) -> Option<Page> {
     value.try_get_i16().ok().filter(|version| *version == 0)?;
-    let count = compact_length(&mut value)?;
-    let job = |_| Some((first + i64::from(value.try_get_i8().ok()?), value.try_get_u128().ok()?).0);
-    (0..count).map(job).collect()
+    let (mut jobs, delayed) = (Page::new(), InFlight { count: 0, holder: None, hold: Some(Hold::Delayed) });
+    for _ in 0..compact_length(&mut value)? {
+        let offset = first + i64::from(value.try_get_i8().ok()?);
+        if kind == DELAYED {
+            let _due_and_key = value.try_get_u128().ok()?;
+            jobs.push((offset, delayed.clone()));
+        } else {
+            let (count, _key) = (value.try_get_i16().ok()?, value.try_get_u64().ok()?);
+            jobs.push((offset, InFlight { count, holder: None, hold: hold(value.try_get_i64().ok()?) }));
+        }
+    }
+    let surplus = if kind == PARKED { value.try_get_u64().ok()? } else { 0 };
+    jobs.extend((0..64_i64).filter(|bit| (surplus >> *bit) & 1 == 1).map(|bit| (first + bit, delayed.clone())));
+    Some(jobs)
 }
 
 fn state(mut value: Bytes) -> Option<DeliveryState> {
@@ -126,14 +178,13 @@ fn state(mut value: Bytes) -> Option<DeliveryState> {
             let _flags = field.try_get_i8().ok()?;
             for _ in 0..compact_length(&mut field)? {
                 let (_, run) = runs.get_mut(usize::try_from(field.try_get_i32().ok()?).ok()?)?;
-                let time = field.try_get_i64().ok()?;
-                run.hold = Some(if time < 0 { Hold::Dead { is_rejected: time == -1 } } else { Hold::Backoff(time) });
+                run.hold = hold(field.try_get_i64().ok()?);
             }
         }
     }
-    let in_flight =
+    let in_flight: BTreeMap<_, _> =
         runs.into_iter().flat_map(|(offsets, run)| offsets.map(move |offset| (offset, run.clone()))).collect();
-    Some(DeliveryState { next, leader_epoch, in_flight })
+    Some(DeliveryState { next, leader_epoch, places: in_flight.len(), in_flight })
 }
 
 /// Reads the length of an array or a string in the flexible encoding.

@@ -13,7 +13,7 @@ mod stable;
 pub(crate) mod testing;
 
 pub use batch::{Batch, Kind, Record, Unreadable, find_tag, parse, read, tag};
-pub use deliveries::{DeliveryState, Hold, InFlight, ShareChange};
+pub use deliveries::{DeliveryState, Hold, InFlight, ShareChange, ShareLog};
 pub use entry::Entry;
 pub use excuse::Excuse;
 pub use keys::{Change, Key, KeyLog};

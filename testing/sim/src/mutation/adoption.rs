@@ -18,6 +18,8 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::FenceWithoutProof, Simulator),
     (Mirror::ReturnKeepsFence, Simulator),
     (Mirror::EndWithoutLook, Simulator),
+    (Mirror::QueueWithoutSettings, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
+    (Mirror::KeepDeletedQueue, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
     // The simulated sources keep their settings.
     (Mirror::SettingsOfAnyTopic, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
     // The last look at the fence leaves this race only the time of one command.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_metadata::adoption::Promotion;
 use millrace_support::SeededRng;
 
-use super::{Drift, FaultOptions, Kinds, Options, PAYMENTS, Profile, TABLE, TopicKind};
+use super::{Drift, FaultOptions, Kinds, Options, PAYMENTS, Profile, TABLE, TopicKind, carry};
 
 /// A `delete.retention.ms` that no run reaches.
 pub const LONG_RETENTION_MS: u64 = 3_600_000;
@@ -61,6 +61,8 @@ pub struct AdoptionOptions {
     pub problem_percent: u64,
     /// `delete.retention.ms` at the source.
     pub delete_retention_ms: u64,
+    /// Whether the source has a queue too.
+    pub has_queue: bool,
 }
 
 impl Options {
@@ -79,8 +81,8 @@ impl Options {
 
     /// Returns the settings of the brokers that adopt, as keys and values.
     #[must_use]
-    pub fn adopting_broker(&self) -> [(&'static str, String); 7] {
-        [
+    pub fn adopting_broker(&self) -> Vec<(&'static str, String)> {
+        let numbers = [
             ("default.replication.factor", self.data_brokers()),
             ("log.cleaner.backoff.ms", 500),
             ("log.cleaner.dedupe.buffer.size", 4_096),
@@ -89,8 +91,10 @@ impl Options {
             ("transaction.state.log.num.partitions", 1),
             ("transaction.state.log.replication.factor", self.replicas_min() as usize),
             ("transaction.state.log.min.isr", 1),
-        ]
-        .map(|(key, value)| (key, value.to_string()))
+        ];
+        let queue = carry::BROKER.into_iter().filter(|_| self.adoption.is_some_and(|own| own.has_queue));
+        let numbers = numbers.into_iter().map(|(key, value)| (key, value as u64)).chain(queue);
+        numbers.map(|(key, value)| (key, value.to_string())).collect()
     }
 
     /// Replaces the topics and clients of a cluster by two mirrors.
@@ -125,6 +129,7 @@ impl Options {
             aims,
             problem_percent: if self.faults.is_calm() { 0 } else { rng.pick(&[0, 3, 10]) },
             delete_retention_ms: rng.pick(&[100, LONG_RETENTION_MS, LONG_RETENTION_MS]),
+            has_queue: false,
         });
         self.cluster.moves_ms = if self.cluster.moves_ms > 0 && !aims { 500 } else { 0 };
         let replicas = self.data_brokers();
@@ -164,6 +169,11 @@ impl Options {
         writers.set("log.cleaner.delete.retention.ms", own.delete_retention_ms);
         writers.set("log.cleaner.backoff.ms", 200);
         writers.set("transaction.max.timeout.ms", 1_000);
+        if own.has_queue {
+            carry::BROKER.into_iter().for_each(|(key, value)| writers.set(key, value));
+            writers.set("default.replication.factor", brokers);
+            options.keep_disks_and_clocks();
+        }
         options.adoption = Some(AdoptionOptions { is_source: true, ..own });
         Some(options)
     }

@@ -133,7 +133,8 @@ impl ClusterOptions {
             Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Keys => {
                 usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
-            Profile::Adoption | Profile::Restore => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Adoption | Profile::Restore | Profile::Carry => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Jobs => 3,
             Profile::Degraded => rng.pick(&[3, 3, 3, 5, 5]),
             Profile::Everything => rng.pick(&[3, 3, 3, 3, 4]),
             Profile::Corruption | Profile::Journals => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),

@@ -3,7 +3,7 @@
 use millrace_storage::TierSizes;
 use millrace_support::SeededRng;
 
-use super::{FaultOptions, Kinds, Options, TieredOptions};
+use super::{FaultOptions, Kinds, Options, TieredOptions, carry};
 use crate::queue::Micros;
 
 /// The options of a run whose applications create their own topics.
@@ -27,6 +27,8 @@ pub struct RestoreOptions {
     pub backs_up_all: bool,
     /// Whether a careless operator makes mistakes, and undoes them.
     pub is_careless: bool,
+    /// Whether a queue takes the place of the other applications.
+    pub has_queue: bool,
 }
 
 impl RestoreOptions {
@@ -46,9 +48,10 @@ impl RestoreOptions {
             ("log.cleaner.dedupe.buffer.size", 65_536),
             ("log.cleaner.delete.retention.ms", 300),
         ];
+        let numbers = numbers.into_iter().chain(carry::BROKER.into_iter().filter(|_| self.has_queue));
         let numbers = numbers.map(|(key, value)| (key, value.to_string()));
         let flags = [("schema.registry.enable", true), ("remote.backup.all.enable", self.backs_up_all)];
-        numbers.into_iter().chain(flags.map(|(key, value)| (key, value.to_string()))).collect()
+        numbers.chain(flags.map(|(key, value)| (key, value.to_string()))).collect()
     }
 }
 
@@ -93,6 +96,7 @@ impl Options {
             retention_ms: rng.pick(&[0, 1_200, 86_400_000]),
             backs_up_all: rng.chance(35),
             is_careless: rng.chance(75),
+            has_queue: false,
         });
     }
 }

@@ -66,7 +66,8 @@ impl Admin {
     #[must_use]
     pub fn new(options: &Options, mut rng: SeededRng) -> Self {
         // A tiered topic must live long enough for an upload. A run with a store or a link has no other topics.
-        let is_quiet = options.tiered.is_some() || options.keys.is_some() || options.adoption.is_some();
+        let is_quiet =
+            options.tiered.is_some() || options.keys.is_some() || options.adoption.is_some() || options.jobs.is_some();
         let every = if is_quiet { 600_000 } else { rng.pick(&[20_000, 200_000, 1_000_000]) };
         let unused_names = if is_quiet { 0 } else { 30 };
         let mut to_create = if options.adopts().is_some() { Vec::new() } else { options.topics.clone() };
@@ -238,7 +239,7 @@ fn deleted(mut body: Bytes) -> Option<ErrorCode> {
     response.responses.first().map(|topic| ErrorCode::from_code(topic.error_code))
 }
 
-pub(super) fn create(
+pub(crate) fn create(
     name: &str,
     partitions: i32,
     replicas: u64,

@@ -20,6 +20,7 @@ mod share;
 mod wire;
 
 pub use admin::Admin;
+pub(crate) use admin::create;
 pub use churned::{CHURNED, ChurnedConsumer, ChurnedProducer};
 pub use consumer::Consumer;
 pub use drill::Drill;
@@ -33,7 +34,7 @@ pub use producer::Producer;
 pub(crate) use security::requests::text;
 pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
 pub use seeker::Seeker;
-pub use share::{ShareAdmin, Worker};
+pub use share::{ShareAdmin, SlowWorker, Worker};
 pub use wire::Wire;
 
 use std::collections::BTreeMap;

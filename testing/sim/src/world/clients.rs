@@ -80,7 +80,9 @@ impl World {
             self.seat_made(CommittedOffsets::watching(GROUP, topic, &self.options, rng));
         }
         let rng = self.rng.split();
-        if self.options.keys.is_none() && self.options.adoption.is_none() && self.options.restore.is_none() {
+        let has_operator =
+            self.options.adoption.is_some() || self.options.restore.is_some() || self.options.jobs.is_some();
+        if self.options.keys.is_none() && !has_operator {
             self.seat_made(Probe::new(&self.options, rng));
         }
         let churned = if self.options.cluster.churned_clients { &CHURNED[..] } else { &[] };
@@ -93,8 +95,9 @@ impl World {
         self.seat_transactional_workers();
         self.seat_visitors();
         self.seat_share_workers();
+        self.seat_slow_workers();
         self.seat_key_users();
-        if (self.options.adoption.is_some() || self.options.restore.is_some()) && self.options.cluster.moves_ms == 0 {
+        if has_operator && self.options.cluster.moves_ms == 0 {
             // The administrator has the first seat, and nothing left to do.
             self.dismiss(0);
         }

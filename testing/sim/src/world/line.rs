@@ -80,7 +80,7 @@ impl Drop for Line {
 
 impl World {
     /// The world in whose network the line lies. The script is a host in ours.
-    fn network_of(&mut self, way: Way) -> &mut Self {
+    pub(super) fn network_of(&mut self, way: Way) -> &mut Self {
         let now = self.micros();
         match (way, self) {
             (

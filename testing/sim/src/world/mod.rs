@@ -1,6 +1,7 @@
 //! One simulation run, with its machines, brokers, clients and networks, from the first event to the final checks.
 
 mod adoption;
+mod carry;
 mod clients;
 mod corrupt_copies;
 mod corruption;
@@ -10,6 +11,7 @@ mod exactly_once;
 mod faults;
 mod host;
 mod images;
+mod jobs;
 mod journals;
 mod keys;
 mod line;
@@ -35,7 +37,9 @@ mod wire;
 pub use report::{Changes, Counts, Report};
 pub use setup::run;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use millrace_metadata::Image;
@@ -126,6 +130,7 @@ struct World {
     tiering: Tiering,
     adoption: adoption::Adoption,
     restore: restore::Restore,
+    book: Rc<RefCell<carry::Book>>,
     degraded: degraded::Degraded,
     tasks: tasks::Tasks,
     /// The number of replicas that were deleted after a reassignment.

@@ -7,6 +7,7 @@ use std::ops::AddAssign;
 use super::{BEGIN, World};
 use crate::coverage::Coverage;
 use crate::invariant::delivered::Shared;
+use crate::invariant::jobs::JobCases;
 use crate::observed::{Guarded, Reached, Violation};
 use crate::queue::Micros;
 
@@ -37,6 +38,8 @@ pub struct Counts {
     pub guarded: Guarded,
     /// The events of the share group.
     pub shared: Shared,
+    /// The events of slow jobs.
+    pub jobs: JobCases,
     /// The events of tiered storage, of keys and locks, or of adoption.
     pub coverage: Coverage,
 }
@@ -104,6 +107,7 @@ impl AddAssign for Counts {
         self.reached += other.reached;
         self.guarded += other.guarded;
         self.shared += other.shared;
+        self.jobs += other.jobs;
         self.coverage += other.coverage;
     }
 }
@@ -149,6 +153,7 @@ impl World {
                 reached: self.history.reached,
                 guarded: self.history.guarded,
                 shared: self.history.deliveries.counts,
+                jobs: self.history.jobs.cases,
                 coverage: self.history.coverage,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },

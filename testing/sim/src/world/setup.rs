@@ -37,6 +37,7 @@ pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     options.vary(seed, profile, kinds);
     let mut world = World::new(seed, rng, options, Trace::new(print));
     world.prepare();
+    world.prepare_jobs();
     world.prepare_restore();
     world.prepare_adoption(kinds, print);
     while world.phase != Phase::Done && world.history.violation().is_none() {
@@ -64,6 +65,7 @@ impl World {
             machine.is_upgraded = options.exactly_once.is_some()
                 || options.security.is_some()
                 || options.share.is_some()
+                || options.jobs.is_some()
                 || options.keys.is_some()
                 || options.adoption.is_some()
                 || options.restore.is_some()
@@ -106,6 +108,7 @@ impl World {
             tiering: Tiering::new(seed, &options),
             adoption: Adoption::default(),
             restore: super::restore::Restore::default(),
+            book: std::rc::Rc::default(),
             degraded: super::degraded::Degraded::default(),
             tasks: super::tasks::Tasks::default(),
             retired: 0,
@@ -172,6 +175,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     values.extend(options.security.iter().flat_map(|own| own.broker()));
     values.extend(options.share.iter().flat_map(|own| own.broker()));
+    values.extend(options.jobs.iter().flat_map(|own| own.broker()));
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     values.extend(options.keys.iter().filter(|_| options.exactly_once.is_none()).flat_map(|own| own.broker()));
     values.extend(options.restore.iter().flat_map(|own| own.broker(options)));

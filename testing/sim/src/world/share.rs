@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, RequestHeader};
+use kafka_protocol::protocol::Decodable;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
+use millrace_replica::PartitionView;
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
 use super::{Phase, World};
@@ -12,9 +14,9 @@ use crate::broker::Happening;
 use crate::history::History;
 use crate::invariant::FinalLog;
 use crate::invariant::queued::{DeadLetters, Facts};
-use crate::ledger::{self, Batch, DeliveryState, Hold, InFlight, Ledger, ShareChange};
+use crate::ledger::{self, Batch, DeliveryState, Ledger, ShareChange};
 use crate::observed::Part;
-use crate::options::{DEAD_LETTERS, Options, ShareOptions, WORKERS};
+use crate::options::{DEAD_LETTERS, JOBS, Options, ShareOptions, WORKERS};
 use crate::workload::{ShareAdmin, Worker};
 
 impl World {
@@ -35,14 +37,18 @@ impl World {
     /// Whether a broker with `image` knows where the share group begins.
     pub(super) fn knows_share_group(&self, image: &Image) -> bool {
         self.options.share.is_none_or(|own| !own.from_earliest || image.group_configs().get(WORKERS).is_some())
+            && (self.options.jobs.is_none() || image.topic(JOBS).is_some())
     }
 
     /// In some cases, resets the connection of a share session's request, or moves the coordinator meanwhile.
     pub(super) fn disturb_share_request(&mut self, link: u64, frame: &Bytes) {
-        let Some(own) = self.options.share.filter(|_| self.phase == Phase::Safety) else { return };
+        let Some(own) = self.options.share else { return };
         let key = frame.clone().try_get_i16().ok().and_then(|key| ApiKey::try_from(key).ok());
         let is_of_session = matches!(key, Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge));
-        if !is_of_session || !self.fault_rng.chance(own.disturb_percent) {
+        if is_of_session {
+            self.history.deliveries.closers.extend(closing_member(frame.clone()));
+        }
+        if !is_of_session || self.phase != Phase::Safety || !self.fault_rng.chance(own.disturb_percent) {
             return;
         }
         if self.fault_rng.chance(50) {
@@ -59,17 +65,22 @@ impl World {
         let (Some(own), Some(process)) = (self.options.share, self.brokers[at].process.as_deref()) else { return };
         let is_of = |name| process.image().topic(name).is_some_and(|topic| topic.id == partition.topic);
         let is_of_dead_letters = is_of(DEAD_LETTERS);
-        let Some(view) = process.view(partition).filter(|_| is_of_dead_letters || is_of(CONSUMER_OFFSETS)) else {
-            return;
-        };
-        let read_to = self.history.deliveries.read_to.entry(partition).or_default();
-        // If this replica's disk has failed, the checker gets the records from another one, or after a restart.
-        let batches = ledger::read(&view.log, *read_to..view.log.high_watermark()).unwrap_or_default();
-        *read_to = batches.last().map_or(*read_to, |batch| batch.offsets.end);
+        let view = process.view(partition).filter(|_| is_of_dead_letters || is_of(CONSUMER_OFFSETS));
+        let Some(view) = view.cloned() else { return };
+        let batches = self.newly_committed(&view);
         self.read_wall_clocks();
         for batch in &batches {
             if is_of_dead_letters { self.enter_dead_letters(batch) } else { self.enter_share_batch(batch, &own) }
         }
+    }
+
+    /// Returns the batches that no replica's high watermark has passed before.
+    pub(super) fn newly_committed(&mut self, view: &PartitionView) -> Vec<Batch> {
+        let read_to = self.history.deliveries.read_to.entry(view.partition).or_default();
+        // If this replica's disk has failed, the checker gets the records from another one, or after a restart.
+        let batches = ledger::read(&view.log, *read_to..view.log.high_watermark()).unwrap_or_default();
+        *read_to = batches.last().map_or(*read_to, |batch| batch.offsets.end);
+        batches
     }
 
     pub(super) fn read_wall_clocks(&mut self) {
@@ -96,45 +107,35 @@ impl World {
         }
     }
 
-    /// Enters each state together with the pages of delayed jobs that follow it.
+    pub(super) fn share_changes(&mut self, batch: &Batch) -> Vec<ShareChange> {
+        let changes = self.history.deliveries.log.read(&batch.records);
+        if changes.is_none() {
+            self.history.violated("stored", format!("a group's record is malformed: {:?}", batch.records));
+        }
+        changes.unwrap_or_default()
+    }
+
     fn enter_share_batch(&mut self, batch: &Batch, own: &ShareOptions) {
-        let (now, mut pending) = (self.micros(), None);
-        for record in &batch.records {
-            match ShareChange::decode(record) {
-                None => return self.history.violated("stored", format!("a group's record is malformed: {record:?}")),
-                Some(ShareChange::Other) => {}
-                Some(ShareChange::Removed(member)) => {
-                    pending.take().into_iter().for_each(|(partition, state)| self.enter_state(partition, state, own));
+        let now = self.micros();
+        for change in self.share_changes(batch) {
+            match change {
+                ShareChange::Removed(member) => {
                     self.trace.line(now, format_args!("share member {member} is removed"));
                     self.history.deliveries.removed.insert(member, now);
                 }
-                Some(ShareChange::Delivery(partition, state)) => {
-                    if let Some((partition, state)) = pending.replace((partition, state)) {
-                        self.enter_state(partition, state, own);
-                    }
-                }
-                Some(ShareChange::Delayed(partition, page, offsets)) => {
-                    let delayed = self.history.deliveries.delayed.entry(partition).or_default();
-                    delayed.retain(|offset| !page.contains(offset));
-                    delayed.extend(offsets);
-                }
+                ShareChange::Delivery(partition, state) => self.enter_state(partition, state, own),
             }
         }
-        pending.into_iter().for_each(|(partition, state)| self.enter_state(partition, state, own));
     }
 
     fn enter_state(&mut self, partition: TopicPartition, state: Option<DeliveryState>, own: &ShareOptions) {
         let now = self.micros();
         let topic = self.newest.as_deref().and_then(|image| image.topic_by_id(partition.topic));
-        let (Some(topic), Some(mut state)) = (topic, state) else {
+        let (Some(topic), Some(state)) = (topic, state) else {
             return self.history.violated("finished", format!("the share group has forgotten {partition}"));
         };
         let part = Part::new(&topic.name, partition.partition);
         let History { deliveries, ledgers, parts, .. } = &mut self.history;
-        let delayed = deliveries.delayed.get(&partition).into_iter().flatten();
-        state
-            .in_flight
-            .extend(delayed.map(|offset| (*offset, InFlight { count: 0, holder: None, hold: Some(Hold::Delayed) })));
         self.trace.line(now, format_args!("share {part} {state}"));
         let (log, facts) =
             (parts.entry(part.clone()).or_default(), facts(&self.options, &part, ledgers, deliveries.wall));
@@ -159,6 +160,18 @@ impl World {
             }
         })
     }
+}
+
+/// Returns the member id of a request that closes its share session. All versions begin with the same three fields.
+fn closing_member(mut frame: Bytes) -> Option<String> {
+    RequestHeader::decode(&mut frame, 2).ok()?;
+    let mut text = || {
+        let length = usize::from(frame.try_get_u8().ok()?).checked_sub(1)?;
+        (length <= frame.len()).then(|| frame.split_to(length))
+    };
+    let (_group, member) = (text()?, text()?);
+    frame.try_get_i32().ok().filter(|epoch| *epoch == -1)?;
+    String::from_utf8(member.to_vec()).ok()
 }
 
 /// Returns `None` unless the run has a queue.

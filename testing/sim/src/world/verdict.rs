@@ -24,6 +24,7 @@ impl World {
         if self.phase == Phase::Healing && self.options.adoption.is_some_and(|own| own.is_source) {
             return;
         }
+        self.check_jobs();
         let late = self.micros() > self.deadline && self.phase != Phase::Safety;
         let is_over = match self.phase {
             Phase::Setup => self.founded(),
@@ -69,7 +70,7 @@ impl World {
             }
         }
         if self.phase != Phase::Done {
-            self.after(PHASE_POLL, Happening::Look);
+            self.after(self.options.jobs.map_or(PHASE_POLL, |own| 20 * own.unit_ms), Happening::Look);
         }
     }
 

@@ -28,6 +28,7 @@ impl World {
     /// Checks the replica of `partition` on machine `at`.
     pub(super) fn watch(&mut self, at: usize, partition: TopicPartition) {
         self.watch_deliveries(at, partition);
+        self.watch_jobs(at, partition);
         self.watch_keys(at, partition);
         self.watch_view(at, partition);
         self.watch_ledger(at, partition, false);

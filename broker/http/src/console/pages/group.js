@@ -80,7 +80,7 @@ export function Group({ name: id }) {
       may("DELETE") && button("Delete", () => deleteGroup(id), { class: "danger" }),
       may("READ") && primary("Reset offsets", reset)),
     h(Loaded, { from: entry }, () => [
-      group.group_type === "share" && h(Jobs, { id, mayRedrive: may("READ") }),
+      group.group_type === "share" && h(Jobs, { id, mayRead: may("READ"), mayPurge: may("DELETE") }),
       figures(group),
       h(History, {
         of: { group: id }, charts: ["lagSeconds", "lag"], now: { lag_seconds: lagTime(group), lag: lagRecords(group) },

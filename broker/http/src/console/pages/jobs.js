@@ -3,13 +3,13 @@
 import { h } from "../vendor/preact.mjs";
 import { ask, at } from "../shared/api.js";
 import { confirmChange, openForm } from "../shared/dialog.js";
-import { count, plural } from "../shared/format.js";
-import { Card, Figures, Loaded, Note, button, figure, link, quiet } from "../shared/parts.js";
+import { count, duration, plural } from "../shared/format.js";
+import { Card, Figures, Loaded, Note, button, figure, link, quiet, sentence } from "../shared/parts.js";
 import { read } from "../shared/store.js";
 
 /** Repeats the request until no letter of the first answer is left. */
 async function redrive(id, discard) {
-  let [step, lost] = [{ ends: null }, 0];
+  let [step, lost, refusal] = [{ ends: null }, 0, null];
   const fail = (error) => {
     if (lost > 0) error.message += ` Earlier steps have skipped ${plural(lost, "job")} whose records are gone.`;
     throw error;
@@ -17,13 +17,15 @@ async function redrive(id, discard) {
   do {
     step = await ask(at`queues/${id}/redrive`, { method: "POST", body: { ends: step.ends, discard } }).catch(fail);
     lost += step.lost;
+    refusal ??= step.refusal;
   } while (step.remaining > 0);
+  if (refusal) fail(new Error(`Some jobs were refused, and stay dead: ${refusal}.`));
   if (lost > 0) throw new Error(`${plural(lost, "job")} could not be sent: their records are gone. The others were.`);
 }
 
 function actions({ id, dead }) {
   const jobs = plural(dead, "dead job");
-  const text = "They are appended to their topics again, where other groups read them too.";
+  const text = "They are appended to their topics again, where other queues skip them.";
   return [
     button("Discard dead jobs", () => confirmChange(`Discard ${jobs}?`,
       "They will not be sent again. Their letters stay in the dead-letter topic.", "Discard", () => redrive(id, true))),
@@ -38,18 +40,34 @@ function dead({ dead: letters, dead_letter_topic: topic, awaiting_letter: waitin
   return [figure(count(letters)), waiting > 0 && ` and ${count(waiting)} without a letter`];
 }
 
-export function Jobs({ id, mayRedrive }) {
+function tools(queue, mayRead, mayPurge) {
+  const { id, waiting, delayed, running, retrying, awaiting_letter: awaiting } = queue;
+  const unfinished = waiting === null ? 0 : waiting + delayed + running + retrying + awaiting;
+  return [
+    mayPurge && unfinished > 0 && button("Purge jobs", () => confirmChange(`Purge ${plural(unfinished, "job")}?`,
+      "All unfinished jobs are removed from the queue. Their records and the dead letters stay.", "Purge",
+      () => ask(at`queues/${id}/purge`, { method: "POST" }))),
+    mayRead && retrying > 0 && button("Retry now", () => openForm({
+      title: `Retry ${plural(retrying, "failed job")} now?`, text: "Their back-off ends.", action: "Retry",
+      submit: () => ask(at`queues/${id}/retry`, { method: "POST" }),
+    })),
+    mayRead && queue.dead > 0 && actions(queue),
+  ];
+}
+
+export function Jobs({ id, mayRead, mayPurge }) {
   const entry = read(at`queues/${id}`);
-  return h(Card, { title: "Jobs", tools: mayRedrive && entry.data?.dead > 0 && actions(entry.data) },
+  return h(Card, { title: "Jobs", tools: entry.data && tools(entry.data, mayRead, mayPurge) },
     h(Loaded, { from: entry }, (queue) => [
-      queue.problems.slice(0, 5).map((problem) => h(Note, null, problem)),
+      queue.problems.map((problem) => h(Note, null, sentence(problem))),
       h(Figures, {
         items: [
           ["Waiting", figure(count(queue.waiting))],
-          ["Delayed", count(queue.delayed)],
+          ["Delayed", figure(count(queue.waiting === null ? queue.delayed || null : queue.delayed))],
           ["Running", count(queue.running)],
           ["Retrying", count(queue.retrying)],
           ["Dead", dead(queue)],
+          ["Oldest due job", queue.waiting === 0 ? quiet("none") : figure(duration(queue.oldest_due_seconds))],
         ],
       }),
       queue.dead_letter_topic

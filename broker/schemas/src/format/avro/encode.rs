@@ -12,8 +12,13 @@ use crate::format::output::{put_varint, zigzag};
 /// The bytes that are read or written in one step. A union tries its branches one after the other.
 const BYTES_PER_STEP: usize = 64;
 
-pub(in crate::format) fn encode(model: &Model, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
-    let mut encoder = Encoder { bytes, budget: Budget::new(STEPS), is_default: false };
+pub(in crate::format) fn encode(
+    model: &Model,
+    datum: &Datum<'_>,
+    is_avro_json: bool,
+    bytes: &mut Vec<u8>,
+) -> CheckedDatum {
+    let mut encoder = Encoder { bytes, budget: Budget::new(STEPS), is_default: false, is_avro_json };
     if let Type::Primitive(Primitive::Bytes, logical) = model.types[model.root] {
         // Confluent's serializers write a record of this type without a length.
         let plain = encoder.binary(datum, logical, None)?;
@@ -28,6 +33,8 @@ struct Encoder<'a> {
     budget: Budget,
     /// Whether the value is a field's default. Its bytes are letters then, and it knows no logical types.
     is_default: bool,
+    /// Whether all bytes are letters.
+    is_avro_json: bool,
 }
 
 impl Encoder<'_> {
@@ -205,10 +212,11 @@ impl Encoder<'_> {
 
     /// Returns the contents of `bytes`, or of a `fixed` of `size` bytes.
     fn binary(&mut self, datum: &Datum<'_>, logical: Option<Logical>, size: Option<usize>) -> CheckedDatum<Vec<u8>> {
+        let is_string = matches!((logical, size), (Some(Logical::Uuid), None));
         match logical {
-            _ if self.is_default => {
+            _ if self.is_default || (self.is_avro_json && !is_string && datum.text().is_some()) => {
                 let letters = datum.text().and_then(|text| text.chars().map(|one| u8::try_from(one).ok()).collect());
-                letters.ok_or_else(|| datum.is_no("bytes"))
+                letters.ok_or_else(|| datum.is_no("bytes, as characters up to U+00FF"))
             }
             Some(Logical::Decimal { scale, precision }) => {
                 let decimal = datum.decimal(Some(scale), precision)?;
@@ -231,7 +239,7 @@ impl Encoder<'_> {
                 number.map(|number| number.to_be_bytes().into()).ok_or_else(|| datum.is_no("a UUID"))
             }
             Some(Logical::Duration) => duration(datum).ok_or_else(|| datum.is_no("months, days and milliseconds")),
-            _ => datum.bytes(),
+            _ => datum.bytes().map_err(|_| datum.is_no("bytes in base64 (or choose --avro-json, over HTTP avro_json)")),
         }
     }
 }

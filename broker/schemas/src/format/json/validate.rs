@@ -8,10 +8,11 @@ use regex_lite::{Regex, RegexBuilder};
 use serde_json::{Map, Value};
 
 use super::keywords::{names, text};
-use super::model::{FRACTION, INTEGER, KINDS, Model, Node, NodeId, kind_of};
+use super::model::{ANY, FRACTION, INTEGER, KINDS, Model, Node, NodeId, STRING, kind_of};
 use super::scalars::{divides, integer};
 use crate::format::datum::{CheckedDatum, not_json};
 use crate::format::error::SchemaError;
+use crate::format::json_text::is_json;
 use crate::format::limits::{Budget, Limit, STEPS};
 
 const DEPTH: Limit = Limit(250, "levels of subschemas");
@@ -26,11 +27,37 @@ type Evaluated = BTreeSet<usize>;
 pub(in crate::format) struct Validator {
     model: Model,
     patterns: Mutex<BTreeMap<String, Regex>>,
+    /// Whether the schema names or restricts strings as whole records. Without a `type` it accepts them in any case.
+    describes_strings: bool,
+    /// Whether it restricts objects, arrays or numbers as whole records.
+    describes_others: bool,
 }
 
 impl Validator {
     pub(in crate::format) fn new(model: Model) -> Self {
-        Self { model, patterns: Mutex::default() }
+        let (mut open, mut seen) = (vec![model.root], BTreeSet::new());
+        let (mut describes_strings, mut describes_others) = (false, false);
+        while let Some(id) = open.pop() {
+            let node = &model.nodes[id];
+            describes_strings |= (node.kinds != ANY && node.kinds & STRING != 0)
+                || node.values.iter().flat_map(BTreeMap::values).any(Value::is_string);
+            for keyword in node.plain.keys().chain(node.children.keys()) {
+                match *keyword {
+                    "$ref" | "$dynamicRef" | "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" => {
+                        open.extend(node.list(keyword).iter().map(|(_, id)| *id).filter(|id| seen.insert(*id)));
+                    }
+                    "minLength" | "maxLength" | "pattern" => describes_strings = true,
+                    _ => describes_others = true,
+                }
+            }
+        }
+        Self { model, patterns: Mutex::default(), describes_strings, describes_others }
+    }
+
+    /// Whether `text` must be read as JSON. As a string, it would pass without any of the schema's checks.
+    pub(in crate::format) fn expects_json(&self, text: &str) -> bool {
+        let is_container = || text.trim_start().starts_with(['{', '[']) && is_json(text);
+        !self.describes_strings && (self.describes_others || is_container())
     }
 
     /// The caller has checked the limits of `json`.

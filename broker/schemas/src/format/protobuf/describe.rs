@@ -103,17 +103,17 @@ fn add_text(
     defined: &BTreeSet<&str>,
     add: &mut dyn FnMut(&[u8]) -> Result<(), SchemaError>,
 ) -> Result<Vec<String>, SchemaError> {
-    let mut remover = Remover { choice: Choice::Undefined, defined, removed: Vec::new() };
+    let mut remover = Remover { choice: Choice::Undefined, defined, removed: Vec::new(), changes: 0 };
     file.source_code_info = None;
     remover.file(&mut file);
     let mut outcome = add(&file.encode_to_vec());
-    for choice in [Choice::Custom, Choice::All] {
-        let before = remover.removed.len();
+    for choice in [Choice::Meta, Choice::Custom, Choice::All] {
+        let before = remover.changes;
         if outcome.is_err() {
             remover.choice = choice;
             remover.file(&mut file);
         }
-        if remover.removed.len() > before {
+        if remover.changes > before {
             outcome = add(&file.encode_to_vec());
         }
     }

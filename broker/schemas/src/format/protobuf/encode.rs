@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost_reflect::prost::encoding::WireType;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
-use super::model::{Field, File, Named, camel_case};
+use super::link::built_in;
+use super::model::{Field, File, Import, Named, camel_case};
 use crate::format::datum::{CheckedDatum, Datum};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, STEPS};
@@ -14,6 +15,11 @@ use crate::format::output::{put_varint, zigzag};
 
 const VALUE: &str = "google.protobuf.Value";
 const NULL: &str = "google.protobuf.NullValue";
+const ANY: &str = "google.protobuf.Any";
+/// The member that names the message in an `Any`.
+const TYPE_URL: &str = "@type";
+/// The files of `google/protobuf/` whose messages an `Any` can hold without an import.
+const COMMON_FILES: [&str; 7] = ["any", "duration", "empty", "field_mask", "struct", "timestamp", "wrappers"];
 const NAMES_PER_STEP: usize = 16;
 
 /// Finds the message `name`, or else the first one, and appends the indexes by which a record names it.
@@ -35,11 +41,16 @@ pub(in crate::format) fn choose(file: &File, name: Option<&str>, indexes: &mut V
 }
 
 pub(in crate::format) fn encode(file: &File, message: usize, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
-    Encoder(Budget::new(STEPS)).message(file.at(message), datum, bytes)
+    Encoder { budget: Budget::new(STEPS), file, imports: None }.message(file.at(message), datum, bytes)
 }
 
 /// Its recursion follows the JSON, whose depth is limited.
-struct Encoder(Budget);
+struct Encoder<'a> {
+    budget: Budget,
+    file: &'a File,
+    /// All imports of `file`, once an `Any` has needed them.
+    imports: Option<Vec<&'a Import>>,
+}
 
 fn tag(bytes: &mut Vec<u8>, number: u32, wire_type: WireType) {
     put_varint(bytes, u64::from(number) << 3 | wire_type as u64);
@@ -58,7 +69,7 @@ fn varints(bytes: &mut Vec<u8>, fields: [(u32, i64); 2]) {
     }
 }
 
-/// Writes a time, a duration or a decimal that is not given as an object. Returns whether it is one.
+/// Writes a time, a duration, a field mask or a decimal that is not given as an object. Returns whether it is one.
 fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum<bool> {
     let (seconds, nanos) = match message {
         _ if matches!(datum, Datum::Object(_)) => return Ok(false),
@@ -73,6 +84,15 @@ fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDat
             let total: i128 = total.ok_or_else(|| datum.is_no("a duration such as 1.5s"))?;
             (total / NANOS_PER_SECOND, total % NANOS_PER_SECOND)
         }
+        "google.protobuf.FieldMask" => {
+            let paths = datum.text().ok_or_else(|| datum.is_no("paths such as user.displayName,photo"))?;
+            for path in paths.split(',').map(str::trim).filter(|path| !path.is_empty()) {
+                let snake =
+                    |letter: u8| [letter.is_ascii_uppercase().then_some(b'_'), Some(letter.to_ascii_lowercase())];
+                delimited(bytes, 1, &path.bytes().flat_map(snake).flatten().collect::<Vec<_>>());
+            }
+            return Ok(true);
+        }
         "confluent.type.Decimal" => {
             let decimal = datum.decimal(None, i64::MAX)?;
             let scale = i32::try_from(decimal.scale).map_err(|_| datum.is_no("a smaller exponent"))?;
@@ -86,7 +106,7 @@ fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDat
     Ok(true)
 }
 
-impl Encoder {
+impl Encoder<'_> {
     fn message(&mut self, message: Named<'_>, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
         let choice = match datum {
             Datum::Null => 1,
@@ -99,19 +119,55 @@ impl Encoder {
         match (message.wrapped().or_else(|| message.field(choice).filter(|_| message.name() == VALUE)), datum) {
             (Some(field), _) => self.field(message, field, datum, bytes),
             _ if readable(message.name(), datum, bytes)? => Ok(()),
-            (None, Datum::Object(members)) => self.members(message, members, bytes),
+            (None, Datum::Object(members)) => match members.get(TYPE_URL).filter(|_| message.name() == ANY) {
+                Some(url) => self.any(url, members, bytes),
+                None => self.members(message, members, false, bytes),
+            },
             _ => Err(datum.is_no(format!("the message {}", message.name()))),
         }
+    }
+
+    /// Writes an `Any` that is given as the members of its message, beside that message's URL.
+    fn any(&mut self, given: &Datum<'_>, members: &BTreeMap<String, Datum<'_>>, bytes: &mut Vec<u8>) -> CheckedDatum {
+        let unknown = || given.is_no("the URL of a message of the schema or its imports").in_member(TYPE_URL);
+        let url = given.text().ok_or_else(unknown)?;
+        let (_, name) = url.rsplit_once('/').ok_or_else(unknown)?;
+        let (own, well_known) = (self.file, name.strip_prefix("google.protobuf."));
+        let stems = COMMON_FILES.iter().filter(|_| well_known.is_some());
+        let common: Vec<_> = stems.filter_map(|stem| built_in(&format!("google/protobuf/{stem}.proto"))).collect();
+        let imports = self.imports.get_or_insert_with(|| own.all_imports());
+        let mut files = vec![own];
+        files.extend(imports.iter().copied().map(|import| &*import.file));
+        files.extend(common.iter().map(|file| &**file));
+        self.budget.spend(files.len())?;
+        let found = files.into_iter().find_map(|file| Some(file.at(*file.names.get(name)?)));
+        let message = found.filter(|found| found.get().values.is_none()).ok_or_else(unknown)?;
+        let mut inside = Vec::new();
+        let has_own_form = matches!(well_known, Some("Any" | "Duration" | "FieldMask" | "Timestamp" | "Value"));
+        if has_own_form || message.wrapped().is_some() {
+            let value = members.get("value").filter(|_| members.len() == 2);
+            let value = value.ok_or_else(|| SchemaError::field(format!("{name} needs just @type and value")))?;
+            self.message(message, value, &mut inside).map_err(|error| error.in_member("value"))?;
+        } else {
+            self.members(message, members, true, &mut inside)?;
+        }
+        delimited(bytes, 1, url.as_bytes());
+        if !inside.is_empty() {
+            delimited(bytes, 2, &inside);
+        }
+        Ok(())
     }
 
     fn members(
         &mut self,
         message: Named<'_>,
         members: &BTreeMap<String, Datum<'_>>,
+        is_in_any: bool,
         bytes: &mut Vec<u8>,
     ) -> CheckedDatum {
         let (fields, mut known, mut chosen) = (&message.get().fields, BTreeSet::new(), BTreeMap::new());
-        self.0.spend(1 + fields.len() / 4)?;
+        self.budget.spend(1 + fields.len() / 4)?;
+        known.extend(members.get_key_value(TYPE_URL).filter(|_| is_in_any).map(|(name, _)| name));
         let plain = fields.iter().filter(|field| members.contains_key(&field.name)).count();
         for field in fields {
             let mapped = (plain < members.len())
@@ -220,7 +276,7 @@ impl Encoder {
             (Type::Enum, Datum::Null, Some(null)) if null.name() == NULL => Some(0),
             (Type::Enum, Datum::Text(text), Some(enumeration)) => {
                 let all = enumeration.get().values.as_deref().unwrap_or_default();
-                self.0.spend(all.len() / NAMES_PER_STEP)?;
+                self.budget.spend(all.len() / NAMES_PER_STEP)?;
                 let names = || all.iter().take(12).map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
                 let known = all
                     .iter()

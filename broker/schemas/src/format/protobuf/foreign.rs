@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption};
 
+use super::meta::Meta;
+
 /// The options that decide how records are written.
 const ESSENTIAL: [&str; 3] = ["map_entry", "allow_alias", "packed"];
 
@@ -12,6 +14,8 @@ const ESSENTIAL: [&str; 3] = ["map_entry", "allow_alias", "packed"];
 #[derive(Clone, Copy)]
 pub(super) enum Choice {
     Undefined,
+    /// The unknown members of Confluent's own options. The others are rewritten.
+    Meta,
     Custom,
     All,
 }
@@ -22,6 +26,8 @@ pub(super) struct Remover<'a> {
     pub(super) defined: &'a BTreeSet<&'a str>,
     /// Each removed option with its place, as text.
     pub(super) removed: Vec<String>,
+    /// The number of options that were removed or rewritten.
+    pub(super) changes: usize,
 }
 
 macro_rules! visit {
@@ -76,13 +82,30 @@ impl Remover<'_> {
             let Some(first) = option.name.first().filter(|_| !is_meta(option)) else { return false };
             let simple = first.name_part.rsplit('.').next().unwrap_or_default();
             match self.choice {
-                Choice::Undefined => first.is_extension && !self.defined.contains(simple),
+                Choice::Undefined | Choice::Meta => first.is_extension && !self.defined.contains(simple),
                 Choice::Custom => first.is_extension,
                 Choice::All => first.is_extension || !ESSENTIAL.contains(&simple),
             }
         };
         let gone: Vec<_> = options.extract_if(.., goes).collect();
         self.removed.extend(gone.iter().map(|option| format!("{place} {}", text(option))));
+        self.changes += gone.len();
+        if matches!(self.choice, Choice::Meta) {
+            self.merge_meta(options, place);
+        }
+    }
+
+    /// Replaces Confluent's options by one. If that fails, they stay, and the library names their fault.
+    fn merge_meta(&mut self, options: &mut Vec<UninterpretedOption>, place: &str) -> Option<()> {
+        let name = options.iter().find(|option| is_meta(option))?.name.first()?.clone();
+        let mut meta = Meta::default();
+        options.iter().filter(|option| option.name.first() == Some(&name)).try_for_each(|option| meta.add(option))?;
+        options.retain(|option| option.name.first() != Some(&name));
+        let aggregate_value = Some(meta.print());
+        options.push(UninterpretedOption { name: vec![name], aggregate_value, ..UninterpretedOption::default() });
+        self.removed.extend((!meta.unknown.is_empty()).then(|| format!("{place} {}", meta.unknown.join(" "))));
+        self.changes += 1;
+        Some(())
     }
 }
 

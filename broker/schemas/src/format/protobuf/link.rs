@@ -100,7 +100,7 @@ fn open(unlinked: UnresolvedFile, references: &[Referenced<'_>]) -> Linked<Resol
 }
 
 /// Each of these few files is read once in a process.
-fn built_in(path: &str) -> Option<Arc<File>> {
+pub(super) fn built_in(path: &str) -> Option<Arc<File>> {
     static READ: Mutex<BTreeMap<String, Arc<File>>> = Mutex::new(BTreeMap::new());
     let known = || READ.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(file) = known().get(path) {

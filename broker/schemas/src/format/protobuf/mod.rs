@@ -12,6 +12,7 @@ mod encode;
 mod foreign;
 mod guard;
 mod link;
+mod meta;
 mod model;
 mod options;
 mod print;

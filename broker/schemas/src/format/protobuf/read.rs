@@ -48,9 +48,9 @@ fn parse_text(clean: &str) -> Result<FileDescriptorProto, SchemaError> {
 
 /// Whether the text has one of Confluent's own options.
 pub(in crate::format) fn uses_meta(text: &str) -> bool {
-    ["file", "message", "field", "enum", "enum_value"]
-        .iter()
-        .any(|kind| text.contains(&format!("confluent.{kind}_meta)")))
+    ["file", "message", "field", "enum", "enum_value"].iter().any(|kind| {
+        text.split(&format!("confluent.{kind}_meta")).skip(1).any(|rest| rest.trim_start().starts_with(')'))
+    })
 }
 
 /// Other registries accept an import that stands twice. A client's library does not.

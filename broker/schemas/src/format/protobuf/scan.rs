@@ -31,10 +31,15 @@ pub(super) fn prepare(text: &str, tokens: &mut Budget) -> Result<String, SchemaE
             tokens.spend(name.matches('.').count())?;
             ranges = ranges.or_else(|| (name == "extensions").then_some(1));
             // Confluent's registry finds its own options also from a package like `io.confluent.example`.
-            if name.starts_with("confluent.") && name.ends_with("_meta") && clean.ends_with('(') {
+            if name.starts_with("confluent.") && name.ends_with("_meta") && clean.trim_end().ends_with('(') {
                 clean.push('.');
             }
-            clean.push_str(name);
+            // The parser takes a qualified name as a value only in braces.
+            if first.is_ascii_alphabetic() && name.contains('.') && clean.trim_end().ends_with('=') {
+                clean.extend(["{list:[", name, "]}"]);
+            } else {
+                clean.push_str(name);
+            }
             name.len()
         } else if first.is_ascii_punctuation() {
             if first == '[' {

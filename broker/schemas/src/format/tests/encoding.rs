@@ -169,3 +169,58 @@ fn a_word_needs_no_quotes_but_broken_json_is_no_word() {
         );
     }
 }
+
+#[test]
+fn json_text_is_a_string_only_for_a_schema_that_describes_strings() {
+    let order = "{'properties':{'id':{'type':'integer'}},'required':['id']}";
+    let referring = format!("{{'$ref':'#/$defs/o','$defs':{{'o':{order}}}}}");
+    let encoder = |schema: &str| Encoder::new(Arc::new(valid(Json, schema)), 1, None).unwrap();
+    for (schema, text, expected) in [
+        (order, r#"{"id": 42}"#, Some(r#"{"id": 42}"#)),
+        (order, r#"{"wrong": 1}"#, None),
+        (order, r#"{"id": 42"#, None),
+        (referring.as_str(), "{}", None),
+        ("{'items':{'type':'string'}}", "[1]", None),
+        ("{'minimum':5}", "3", None),
+        ("{}", "[1]", Some("[1]")),
+        ("{}", "3", Some("\"3\"")),
+        ("{'type':'string'}", "{}", Some("\"{}\"")),
+        ("{'maxLength':5}", "{}", Some("\"{}\"")),
+    ] {
+        let found = encoder(schema).encode_member(&serde_json::to_string(text).unwrap()).ok();
+        assert_eq!(found.as_ref().map(|bytes| &bytes[5..]), expected.map(str::as_bytes), "{schema} {text}");
+    }
+    assert!(encoder(order).encode_text(b"word").is_err());
+}
+
+#[test]
+fn avro_bytes_are_letters_only_on_request() {
+    let plain = || Encoder::new(Arc::new(valid(Avro, "['null','bytes']")), 1, None).unwrap();
+    assert_eq!(&plain().encode(br#"{"bytes":"test"}"#).unwrap()[5..], b"\x02\x06\xb5\xeb\x2d");
+    assert_eq!(&plain().with_avro_json(true).encode(br#"{"bytes":"te\u00ff"}"#).unwrap()[5..], b"\x02\x06te\xff");
+    assert!(plain().with_avro_json(true).encode(br#""\u0100""#).is_err());
+}
+
+#[test]
+fn protobuf_takes_the_json_mapping_of_any_and_field_mask() {
+    let text = "syntax = 'proto3'; import 'google/protobuf/any.proto'; import 'google/protobuf/field_mask.proto';
+        message M { google.protobuf.Any a = 1; google.protobuf.FieldMask m = 2; } message N { int32 big_id = 1; }";
+    let packed = "{'a':{'type_url':'x/N','value':'CAE='}}";
+    check(
+        Protobuf,
+        &[
+            (text, "{'m':'user.displayName,photo'}", "{'m':{'paths':['user.display_name','photo']}}"),
+            (text, "{'m':''}", "{'m':{'paths':[]}}"),
+            (text, "{'a':{'@type':'x/N','bigId':1}}", packed),
+            (text, packed, packed),
+            (
+                text,
+                "{'a':{'@type':'x/google.protobuf.Duration','value':'1s'}}",
+                "{'a':{'type_url':'x/google.protobuf.Duration','value':'CAE='}}",
+            ),
+            (text, "{'a':{'@type':'x/O'}}", "field a.@type: expected the URL"),
+            (text, "{'a':{'@type':'x/N','n':1}}", "field a.n: the message N has no such field"),
+            (text, "{'@type':'x/M'}", "the message M has no such field"),
+        ],
+    );
+}

@@ -274,3 +274,31 @@ fn a_copied_file_with_flaws_stays_usable_and_can_be_imported() {
     let twice = parse(Protobuf, "syntax = 'proto3'; import 'f'; message M { }", &[("f", text)]);
     assert!(twice.unwrap_err().to_string().contains("'M'"));
 }
+
+#[test]
+fn each_form_of_confluents_options_reaches_the_descriptor() {
+    let with = |options: &str| {
+        schema(&format!("message M {{ string mail = 1 [{}]; }}", options.replace('@', "(confluent.field_meta)")))
+    };
+    let (tags, params) = ("@ = { tags: ['a', 'b'] }", "@ = { params: [{ key: 'scale', value: '2' }] }");
+    for (given, plain) in [
+        ("@.tags = ['a', 'b']", tags),
+        ("@.tags = [\n a,\n 'b',\n ]", tags),
+        ("( confluent.field_meta ).tags = ['a', 'b']", tags),
+        ("@ = { tags: ['a', 'b',], owner: 'x' }", tags),
+        ("@.tags = 'a', @ = { tags: 'b' }, @.tags = []", tags),
+        ("@.tags = ['a', 'b'], (level) = corp.Level.HIGH, deprecated = 7", tags),
+        ("@.tags = ['a \\' ] é'], @.doc = 'ü x'", "@ = { doc: 'ü x', tags: 'a \\' ] é' }"),
+        ("@.params = [{ key: 'scale', value: '2' }]", params),
+        ("@ = { params: { scale: 2 } }", params),
+        ("@.params.scale = '2'", params),
+    ] {
+        assert_eq!(valid(Protobuf, with(given).serialized().unwrap()).canonical(), with(plain).canonical(), "{given}");
+    }
+    let others =
+        "option (confluent.file_meta).tags = ['T']; message M { option (confluent.message_meta).tags = ['T']; }
+        enum F { option (confluent.enum_meta).tags = ['T']; Y = 0 [(confluent.enum_value_meta).tags = ['T']]; }";
+    assert_eq!(schema(others).canonical().matches("tags: \"T\"").count(), 4);
+    let deep = format!("option (confluent.file_meta).tags = {}{};", "[".repeat(5_000), "]".repeat(5_000));
+    assert!(parse(Protobuf, &deep, &[]).is_err());
+}

@@ -19,6 +19,11 @@ impl Log {
         (self.committed.len() + self.pending.iter().map(Vec::len).sum::<usize>()) as Offset
     }
 
+    /// The number of committed records that compaction has left.
+    pub(super) fn kept(&self) -> usize {
+        self.committed.iter().flatten().count()
+    }
+
     pub(super) fn append(&mut self, batch: Vec<Record>) {
         self.pending.push(batch);
     }

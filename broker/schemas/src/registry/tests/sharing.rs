@@ -155,3 +155,26 @@ fn schemas_within_the_limit_load_whatever_their_history() {
     fixture.registry.within(1 << 20);
     assert_eq!(fixture.register("new", record("x")).unwrap()["id"], 31, "no id is given twice");
 }
+
+#[test]
+fn the_log_keeps_only_a_bit_of_an_old_removed_id() {
+    let mut fixture = Fixture::default();
+    for id in 1..=200 {
+        assert_eq!(fixture.register("s", record("a")), placed(id, 1));
+        fixture.change(&delete("s", None, false)).unwrap();
+        fixture.change(&delete("s", None, true)).unwrap();
+        fixture.log.follow(fixture.registry.within(64 << 10));
+        fixture.log.append(fixture.registry.view().plan_fold().map(|plan| plan.records).unwrap_or_default());
+        fixture.log.commit();
+        fixture.log.follow(&mut fixture.registry);
+        assert!(fixture.registry.view().plan_fold().is_none());
+        if id % 50 == 0 {
+            fixture.restart();
+        }
+    }
+    assert!(fixture.log.kept() <= 32 + 4, "{} digests and words", fixture.log.kept());
+    fixture.change(&Change::Mode(None, Some(Mode::Import), true)).unwrap();
+    for id in 1..=201 {
+        assert_eq!(fixture.register("i", Draft { id: Some(id), ..record("b") }).is_ok(), id == 201, "{id}");
+    }
+}

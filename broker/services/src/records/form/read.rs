@@ -29,6 +29,13 @@ impl Encoders {
         encoder.encode_text(&text).map(Bytes::from).map_err(|error| format!("{}: {error}", part.name()))
     }
 
+    /// Removes the headers that name a schema of an encoded part. Readers would prefer them to the id in its bytes.
+    pub fn drop_schema_headers(&self, headers: &mut Vec<Header>) {
+        for part in Part::BOTH.into_iter().filter(|part| self.0[*part as usize].is_some()) {
+            headers.retain(|header| *header.key != *part.header());
+        }
+    }
+
     /// Takes a key or value out of `fields`. With a schema it is any JSON, or a string with its text.
     fn take(&self, part: Part, fields: &mut Fields<'_>) -> Result<Option<Bytes>, String> {
         let (name, Some(encoder)) = (part.name(), &self.0[part as usize]) else { return bytes(fields, part.name()) };
@@ -36,11 +43,7 @@ impl Encoders {
             return Err(format!("`{name}_base64` cannot be encoded with a schema; give `{name}`"));
         }
         let Some(value) = take(fields, name) else { return Ok(None) };
-        let encoded = encoder.encode(value.get().as_bytes()).or_else(|error| {
-            let inner = text(value).filter(|inner| serde_json::from_str::<&RawValue>(inner).is_ok());
-            inner.map_or(Err(error), |inner| encoder.encode(inner.as_bytes()))
-        });
-        encoded.map(|bytes| Some(bytes.into())).map_err(|error| format!("{name}: {error}"))
+        encoder.encode_member(value.get()).map(|bytes| Some(bytes.into())).map_err(|error| format!("{name}: {error}"))
     }
 }
 
@@ -67,6 +70,7 @@ pub fn read(line: &[u8], mut record: ProducerRecord, now: i64, encoders: &Encode
     (record.partition, record.timestamp) = (record.partition.or(partition), record.timestamp.or(timestamp));
     let headers = take(&mut fields, "headers").map(headers).transpose()?.unwrap_or_default();
     record.headers.splice(..0, headers);
+    encoders.drop_schema_headers(&mut record.headers);
     // Ignore these fields: they only say where the record was consumed from, and what its bytes mean.
     let ignored = ["topic", "offset", "key_decoded", "value_decoded", "key_decode_error", "value_decode_error"];
     fields.retain(|name, _| !ignored.contains(&name.as_str()));

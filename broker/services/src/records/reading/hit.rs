@@ -35,7 +35,7 @@ pub(super) struct Hit {
     /// `aborted` or `undecided`; `None` for a record that is committed or in no transaction.
     pub(super) transaction: Option<&'static str>,
     /// The real sizes, if `record` has only the beginning of its parts.
-    truncated: Option<Value>,
+    pub(super) truncated: Option<Value>,
 }
 
 /// Returns the names and values of a record's headers, up to the first malformed one.

@@ -8,6 +8,7 @@ mod decoding;
 mod fetcher;
 mod finder;
 mod hit;
+pub(super) mod jobs;
 mod lane;
 mod piece;
 pub(super) mod query;

@@ -12,7 +12,7 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
 const PUBLIC: TopicId = TopicId(Uuid::from_u128(9));
-const MIRROR: AdoptedTopic = AdoptedTopic { id: TOPIC, is_mirror: true };
+pub(super) const MIRROR: AdoptedTopic = AdoptedTopic { id: TOPIC, is_mirror: true };
 const PROMOTED: AdoptedTopic = AdoptedTopic { is_mirror: false, ..MIRROR };
 const OTHER_COPY: AdoptedTopic = AdoptedTopic { id: TopicId(Uuid::from_u128(2)), ..MIRROR };
 

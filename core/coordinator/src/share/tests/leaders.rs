@@ -130,3 +130,25 @@ fn a_leader_without_an_origin_is_served_and_its_successor_is_asked_for_its_epoch
     stage.epochs.push((2, 0));
     assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, 1)]);
 }
+
+#[test]
+fn a_backlog_holds_for_the_log_of_the_leader_that_asks() {
+    let mut stage = after_thirty(&[(1, 0)]);
+    stage.fetch("a", 100, forty());
+    assert_eq!(stage.acknowledge("a", &[(32, 39, ACCEPT)]), ErrorCode::None);
+    let cases: [(&str, u64, Epochs, [i64; 3]); 5] = [
+        ("g", 2, &[(1, 0), (2, 12)], [12, 12, 0]),
+        ("g", 2, &[(1, 0), (2, 40)], [30, 40, 2]),
+        ("g", 2, &[(1, 0)], [0; 3]),
+        ("g", 1, &[(1, 0)], [30, 40, 2]),
+        ("unknown", 1, &[(1, 0)], [0; 3]),
+    ];
+    for (group, process, epochs, [start, next, between]) in cases {
+        let (partition, leader_epoch) = (plain().partition, epochs[epochs.len() - 1].0);
+        let bytes = BacklogQuery { partition, leader_epoch, process, epochs: epochs.to_vec(), nonces: vec![] }.encode();
+        assert!(ShareCall::decode(&bytes).is_err());
+        let request = ShareRequest::Backlog(group.into(), Box::new(BacklogQuery::decode(&bytes).unwrap()));
+        let ShareResponse::Backlog(found) = stage.share(request) else { panic!() };
+        assert_eq!(Backlog::decode(&found.encode()).unwrap(), Backlog { start, next, between, ..found });
+    }
+}

@@ -12,16 +12,16 @@ use crate::*;
 const REJECT: AckType = AckType::Reject;
 
 /// A stage, and the key and the delay in milliseconds of each record of its partition.
-struct Queue {
-    stage: Stage,
-    jobs: Vec<Job>,
+pub(super) struct Queue {
+    pub(super) stage: Stage,
+    pub(super) jobs: Vec<Job>,
     /// The offsets that compaction has removed.
     removed: Vec<Offset>,
-    log_start: Offset,
+    pub(super) log_start: Offset,
 }
 
 impl Queue {
-    fn new(jobs: impl IntoIterator<Item = (u64, i64)>, configure: impl FnOnce(&mut ShareSettings)) -> Self {
+    pub(super) fn new(jobs: impl IntoIterator<Item = (u64, i64)>, configure: impl FnOnce(&mut ShareSettings)) -> Self {
         let mut stage = Stage::new(|config| {
             (config.share.session_timeout, config.share.lock_duration) =
                 (Duration::MAX / 4, Duration::from_secs(3_600));
@@ -46,7 +46,7 @@ impl Queue {
     }
 
     /// Calls until the member has records, or the plan asks for none.
-    fn fetch(&mut self, member: &str, max_records: i32) -> Vec<Offset> {
+    pub(super) fn fetch(&mut self, member: &str, max_records: i32) -> Vec<Offset> {
         let mut offer = None;
         for call in 0..self.jobs.len() + 9 {
             let exchange = PartitionExchange { offer, log_start: self.log_start, ..plain() };
@@ -67,23 +67,23 @@ impl Queue {
         panic!("the leader calls in a busy loop");
     }
 
-    fn pass(&mut self, ms: u64) {
+    pub(super) fn pass(&mut self, ms: u64) {
         self.stage.now.wall += ms.cast_signed();
         self.stage.pass(ms);
     }
 
-    fn decide(&mut self, member: &str, offset: Offset, ack: AckType) {
+    pub(super) fn decide(&mut self, member: &str, offset: Offset, ack: AckType) {
         assert_eq!(self.stage.acknowledge(member, &[(offset, offset, ack)]), ErrorCode::None);
     }
 
-    fn counts(&mut self) -> JobCounts {
+    pub(super) fn counts(&mut self) -> JobCounts {
         let call = ShareCall::decode(&ShareCall::CountJobs.encode()).unwrap();
         let ShareResponse::Jobs(all) = self.stage.share(ShareRequest::Call("g".into(), call)) else { panic!() };
         JobCounts::decode(&JobCounts::encode(&all)).unwrap().remove(0)
     }
 
     /// Composes the dead letters that the shard asks for, and answers their append with `result`.
-    fn post(&mut self, result: Result<(), ErrorCode>) -> Vec<DeadJob> {
+    pub(super) fn post(&mut self, result: Result<(), ErrorCode>) -> Vec<DeadJob> {
         let Some((token, _, call)) = self.stage.shard.next_dead_letter_call() else { return Vec::new() };
         let Ok(DeadLetterCall::Compose(_, jobs)) = DeadLetterCall::decode(&call.encode()) else { panic!("{call:?}") };
         let batch = Some((PARTITION, Bytes::from_static(b"batch"), jobs.iter().map(|job| job.offset).collect()));

@@ -179,9 +179,18 @@ fn walk(seed: u64) {
     assert_eq!(walk.stage.start(), walk.end());
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var_os("SHARE_WALKS").map_or(30, |text| text.to_string_lossy().parse().unwrap())
+}
+
 #[test]
 fn every_record_is_delivered_until_it_is_finished_and_never_after() {
-    (0..std::env::var_os("SHARE_WALKS").map_or(30, |text| text.to_string_lossy().parse().unwrap())).for_each(walk);
+    seeds().for_each(walk);
+}
+
+#[test]
+fn no_job_of_a_queue_is_early_or_lost_or_waits_beside_an_idle_worker() {
+    seeds().for_each(super::queue_walk::walk);
 }
 
 #[test]

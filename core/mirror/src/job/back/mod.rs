@@ -5,8 +5,10 @@
 //! producer id, and `sequence = source offset - cut`, so the source drops the late batch of a run that was killed.
 
 mod check;
+mod deliveries;
 mod offsets;
 mod run;
+mod settings;
 mod stream;
 
 pub use self::run::give_back;

@@ -7,6 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::InitProducerIdRequest;
 use millrace_ask::together;
 use millrace_client::core::raw::Target;
+use millrace_coordinator::Deliveries;
 use millrace_metadata::adoption::{AdoptionCommand, Returned};
 use millrace_metadata::config::{MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE};
 use millrace_metadata::is_internal;
@@ -15,8 +16,8 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ProducerId};
 
 use super::check::{self, noted, refuse};
-use super::offsets;
 use super::stream::Stream;
+use super::{deliveries, offsets, settings};
 use crate::change::propose;
 use crate::error::{Error, Result, some_of};
 use crate::job::context::{Job, Kind, Partition, Progress, names};
@@ -79,19 +80,32 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<
     });
     note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
     lift(job, &partitions).await?;
+    let cuts: Vec<_> = streams.iter().map(|stream| (stream.partition, stream.cut)).collect();
     streams.retain(|stream| stream.left() > 0);
     if !streams.is_empty() {
         send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
     }
+    settings::carry(theirs, &topics, &groups, checks).await;
+    deliveries::carry(sides, &topics, &cuts, &groups, checks).await?;
 
-    let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
-        groups.into_iter().filter(|group| !group.offsets.is_empty()).map(|group| (group.id, group.offsets)).collect()
-    };
     let is_written = ours.ends(&partitions, End::Stable).await? != ends;
     checks.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
-    let has_committed = offsets(ours.groups(&topics).await?) != offsets(groups.clone());
+    let has_committed = progress(&ours.groups(&topics).await?) != progress(&groups);
     checks.add(Condition::Members, has_committed.then(|| "they committed here meanwhile, so return again".to_owned()));
     Ok(())
+}
+
+/// What the groups have committed. The deliveries of a share group also change when a job becomes due.
+fn progress(groups: &[Group]) -> BTreeSet<(&str, &str, i32, i64, &str)> {
+    let mut all = BTreeSet::new();
+    for group in groups {
+        for ((topic, number), one) in &group.offsets {
+            let state = Deliveries::decode(one.metadata.as_bytes()).filter(|_| group.is_share);
+            let (offset, text) = state.map_or((one.offset, one.metadata.as_str()), |state| (state.finished(), ""));
+            all.insert((group.id.as_str(), topic.as_str(), *number, offset, text));
+        }
+    }
+    all
 }
 
 #[mutation(ReturnKeepsFence => Ok(()))]

@@ -69,6 +69,8 @@ pub(super) struct Consumer {
     pub(super) committed_only: bool,
     /// Whether the consumer may read from a follower (KIP-392).
     pub(super) any_replica: bool,
+    /// Whether it copies or shows the log, and so gets records that are not due.
+    pub(super) ignores_delays: bool,
     /// The consumer's rack; empty when the request has none.
     pub(super) rack: StrBytes,
 }
@@ -181,8 +183,7 @@ pub(super) fn read(
                 Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) })
             }
             _ => {
-                // The broker's own services show and copy all records.
-                let now = (topic.settings.is_scheduled && !cx.connection.origin.is_local).then_some(cx.now.wall);
+                let now = (topic.settings.is_scheduled && !consumer.ignores_delays).then_some(cx.now.wall);
                 slice(cx.tiers(&view), topic, target, consumer.committed_only, now, budget)
             }
         },

@@ -57,6 +57,11 @@ impl PartitionResult {
         Self { message: Some(why.into()), ..Self::refused(error) }
     }
 
+    /// Replaces the message for the client.
+    pub(super) fn reworded(self, why: String) -> Self {
+        Self { message: Some(why), ..self }
+    }
+
     /// The result for an invalid batch.
     pub(super) fn bad_batch(error: &BatchError) -> Self {
         Self {

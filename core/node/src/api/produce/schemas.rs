@@ -67,10 +67,11 @@ impl Validation {
             }
         }
         if uses.is_empty() {
-            return Some((batch, PartitionResult::of_records(faults)));
+            return Some(judge(cx, batch, faults));
         }
         if !image.defaults().schema_registry {
             let why = "the topic validates schemas, but the registry is off: set schema.registry.enable=true";
+            report(cx, &batch, why);
             return Some((batch, Some(PartitionResult::explained(ErrorCode::PolicyViolation, why))));
         }
         let token = cx.out.token();
@@ -84,7 +85,7 @@ impl Validation {
     }
 
     /// Takes the registry's answer. Without one, the other batches fail too, and do not wait for it one by one.
-    pub(super) fn answered(&mut self, answer: &RoutedAnswer) -> Vec<ValidatedBatch> {
+    pub(super) fn answered(&mut self, cx: &Context<'_>, answer: &RoutedAnswer) -> Vec<ValidatedBatch> {
         let Some(PendingBatch { batch, mut faults, records, .. }) = self.asked.take().map(|asked| *asked) else {
             return Vec::new();
         };
@@ -99,8 +100,24 @@ impl Validation {
         for (indexes, objection) in records.iter().zip(objections) {
             objection.into_iter().for_each(|reason| blame(&mut faults, indexes, reason));
         }
-        vec![(batch, PartitionResult::of_records(faults))]
+        vec![judge(cx, batch, faults)]
     }
+}
+
+fn judge(cx: &Context<'_>, batch: Batch, faults: Faults) -> ValidatedBatch {
+    if let Some((_, cause)) = faults.first() {
+        report(cx, &batch, cause.as_str());
+    }
+    (batch, PartitionResult::of_records(faults))
+}
+
+/// Counts and logs a refusal. The message has the topic, so that repeated lines are suppressed for each topic apart.
+fn report(cx: &Context<'_>, batch: &Batch, cause: &str) {
+    let image = cx.image();
+    let Some(topic) = image.topic_by_id(batch.append.partition.topic) else { return };
+    cx.shared.registered.count_refusal(&topic.name);
+    let (client, user) = (&cx.connection.origin.client_host, cx.connection.principal.name());
+    tracing::warn!(%client, user, cause, "schema validation refused a batch for topic {}", topic.name);
 }
 
 fn without_schema(part: Part) -> String {

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::append::{Append, ResponseIndex};
 use super::respond::{self, PartitionResult};
+use super::scheduled;
 use super::schemas::{ValidatedBatch, Validation};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::access::Resource;
@@ -132,7 +133,10 @@ impl PendingProduce {
     fn check_now(&mut self, cx: &mut Context<'_>, append: Append, response_index: ResponseIndex, check: CheckJob) {
         match check.run() {
             Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
-            Err(error) => self.conclude(cx, append, response_index, PartitionResult::bad_batch(&error)),
+            Err(error) => {
+                let result = scheduled::refusal(cx, append.partition, &error);
+                self.conclude(cx, append, response_index, result);
+            }
         }
     }
 
@@ -318,7 +322,7 @@ impl Waiting for PendingProduce {
             return self.go_on(cx);
         }
         if self.validation.has_asked(token) {
-            self.validation.answered(&answer.routed()).into_iter().for_each(|decided| self.decide(cx, decided));
+            self.validation.answered(cx, &answer.routed()).into_iter().for_each(|decided| self.decide(cx, decided));
             self.validate(cx);
             return self.finish_if_complete(cx);
         }
@@ -352,12 +356,23 @@ impl Waiting for PendingProduce {
     ) -> Result<Resume, WireError> {
         let Some((append, response_index)) = self.checking.take() else { return Ok(Resume::Wait) };
         self.check_next(cx);
+        // The header of a compressed batch may have hidden a delay until now.
+        if let Ok(batches) = &checked
+            && scheduled::max_delay_ms(cx, append.partition).is_some()
+            && let Err(result) = super::delayed::check(cx, append.partition, &batches.header().to_bytes(), |_| true)
+        {
+            self.conclude(cx, append, response_index, result);
+            return self.finish_if_complete(cx);
+        }
         match checked {
             Ok(batches) => {
                 self.memory += batches.memory();
                 self.admit(cx, Batch { append, response_index, batches });
             }
-            Err(error) => self.conclude(cx, append, response_index, PartitionResult::bad_batch(&error)),
+            Err(error) => {
+                let result = scheduled::refusal(cx, append.partition, &error);
+                self.conclude(cx, append, response_index, result);
+            }
         }
         self.finish_if_complete(cx)
     }

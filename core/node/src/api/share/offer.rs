@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
 use millrace_metadata::Image;
 use millrace_metadata::config::{GroupKey, SHARE_AUTO_OFFSET_RESET, SHARE_ISOLATION_LEVEL, by_duration};
-use millrace_protocol::{BatchHeader, RawRecord};
-use millrace_replica::PartitionView;
+use millrace_mutation::mutation;
+use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
+use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
 
 use super::part::Part;
 use super::planned::first_plan;
 use super::records::batches;
+use crate::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
@@ -30,8 +32,6 @@ pub(super) const MAX_COLD: usize = 8;
 /// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
 /// the surplus then saves a second call.
 const OFFER_FACTOR: i64 = 4;
-/// The most leader epochs that the coordinator is told of one log.
-const MAX_EPOCHS: usize = 256;
 
 /// The limits of a fetch.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +76,7 @@ impl ReadSettings {
 
 /// Collects the offers of one call, within the limits of the request.
 pub(super) struct Offers {
+    group: Arc<str>,
     pub(super) reading: ReadSettings,
     pub(super) max_bytes: usize,
     /// The number of records and of batches that may still be offered.
@@ -92,9 +93,10 @@ pub(super) struct Offers {
 }
 
 impl Offers {
-    pub(super) fn new(reading: ReadSettings, wanted: &Wanted) -> Self {
+    pub(super) fn new(group: &Arc<str>, reading: ReadSettings, wanted: &Wanted) -> Self {
         let (max_bytes, records) = (wanted.max_bytes.min(MAX_CALL_BYTES), OFFER_FACTOR * i64::from(wanted.max_records));
         Self {
+            group: Arc::clone(group),
             reading,
             max_bytes,
             records,
@@ -139,11 +141,11 @@ impl Offers {
             Some(SharePosition::At(offset)) => Some(offset),
             Some(SharePosition::Unset) => {
                 exchange.initial = self.initial(tiers, part)?;
-                exchange.epochs.extend(exchange.initial.iter().flat_map(|_| epochs(view, exchange.leader_epoch)));
+                exchange.epochs.extend(exchange.initial.iter().flat_map(|_| view.last_epochs(exchange.leader_epoch)));
                 exchange.initial
             }
             Some(SharePosition::Unverified) => {
-                exchange.epochs = epochs(view, exchange.leader_epoch);
+                exchange.epochs = view.last_epochs(exchange.leader_epoch);
                 None
             }
             Some(SharePosition::Fenced) => {
@@ -232,10 +234,24 @@ impl Offers {
         batch: &[u8],
         is_aborted: bool,
     ) -> Vec<RangeInclusive<Offset>> {
-        if header.is_control() || header.records == 0 || is_aborted {
+        if header.is_control() || header.records == 0 || is_aborted || self.is_for_other_queue(header, batch) {
             return Vec::new();
         }
         self.remaining(header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
+    }
+
+    /// Whether the redrive of another queue has appended `batch` (queues Q17). This group has had the original jobs.
+    #[mutation(RedriveToAllGroups => false)]
+    fn is_for_other_queue(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
+        if header.has_producer() || header.base_sequence != REDRIVE_SEQUENCE {
+            return false;
+        }
+        let plain = header.plain_records(batch, RecordIter::max_decompressed());
+        self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
+        let Ok(plain) = plain else { return false };
+        let Ok(headers) = RawRecord::take(&mut &*plain).and_then(|first| first.headers()) else { return false };
+        let (mark, own) = (Some(REDRIVE_GROUP.as_bytes()), Some(self.group.as_bytes()));
+        headers.flatten().any(|(name, group)| name == mark && group != own)
     }
 
     /// Returns the offsets that still have records in a batch that compaction has thinned out. Returns `None` if the
@@ -275,14 +291,4 @@ pub(in crate::api) fn abortions(aborted: &[AbortedTransaction]) -> impl Fn(&Batc
         let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
         header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
     }
-}
-
-/// Returns the last leader epochs of the log with their first offsets. The last of them is `own`.
-fn epochs(view: &PartitionView, own: LeaderEpoch) -> Vec<(LeaderEpoch, Offset)> {
-    let mut all = view.log.epochs().entries().to_vec();
-    all.retain(|(epoch, _)| *epoch <= own);
-    if all.last().is_none_or(|(epoch, _)| *epoch < own) {
-        all.push((own, view.log.log_end()));
-    }
-    all.split_off(all.len().saturating_sub(MAX_EPOCHS))
 }

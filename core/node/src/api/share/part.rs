@@ -12,7 +12,7 @@ use millrace_tier::Search;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
-use super::records;
+use super::records::{self, BatchReader};
 use crate::api::access::Resource;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, lookup};
@@ -132,6 +132,12 @@ impl Part {
         ))
     }
 
+    /// The number of records that the member gives back with its pending acknowledgements.
+    pub(super) fn decided(&self) -> u64 {
+        let decisions = self.pending.iter().filter(|one| one.ack != AckType::Renew);
+        decisions.map(|one| one.offsets.end().abs_diff(*one.offsets.start()) + 1).sum()
+    }
+
     /// Ends the acknowledgements that have no answer yet with `error`.
     pub(super) fn fail_pending(&mut self, error: ErrorCode) {
         self.unanswered = None;
@@ -152,10 +158,14 @@ impl Part {
         });
     }
 
-    /// Takes the coordinator's answer.
-    pub(super) fn exchanged(&mut self, answer: PartitionExchanged) {
+    /// Takes the coordinator's answer. `budget` is the number of bytes that may still be decompressed.
+    pub(super) fn exchanged(&mut self, cx: &Context<'_>, answer: PartitionExchanged, budget: &mut usize) {
         self.fail_pending(answer.acknowledged);
-        self.records = records::cut(&std::mem::take(&mut self.offered), &answer.acquired);
+        let reader = BatchReader { front: cx.shared, client: Some(&*cx.connection), partition: self.own };
+        self.records = records::cut(&std::mem::take(&mut self.offered), &answer.acquired, |header, batch| {
+            // Only a queue has a plan. Plain share groups get whole batches, as in Kafka.
+            answer.plan.as_ref().and_then(|_| reader.thin(header, batch, &answer.acquired, budget))
+        });
         self.plan = answer.plan.map(Arc::new);
         (self.acquired, self.position) = (answer.acquired, Some(answer.position));
         if answer.position == SharePosition::Fenced && self.fetches {

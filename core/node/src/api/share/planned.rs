@@ -3,13 +3,14 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
-use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
+use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
 use millrace_types::{Offset, Timestamp};
 
 use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions};
 use super::part::Part;
-use super::records::batches;
+use super::records::{BatchReader, batches};
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
@@ -27,6 +28,7 @@ pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
 /// An offer while it grows.
 struct OfferBuilder<'a> {
     plan: &'a ReadPlan,
+    reader: BatchReader<'a>,
     /// The time of the wall clock, if the topic is scheduled.
     now: Option<Timestamp>,
     offer: Offer,
@@ -66,7 +68,9 @@ impl Offers {
         let from = readable.start;
         let planned =
             QueueOffer { inspected_from: plan.inspect_from, has_keys: plan.needs_keys, ..QueueOffer::default() };
-        let mut listing = OfferBuilder { plan, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
+        let reader = BatchReader { front: tiers.front, client: tiers.client, partition: part.own };
+        let mut listing =
+            OfferBuilder { plan, reader, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
         let before = self.bytes;
         part.offered.clear();
         loop {
@@ -94,10 +98,10 @@ impl Offers {
             let mut length = 0;
             for (header, place) in batches(&slice.bytes) {
                 let is_needed = listing.wanted(header.last_offset().saturating_add(1)).next().is_some();
-                let Some(batch) = slice.bytes.get(place.clone()).filter(|_| is_needed && !self.is_spent()) else {
+                if !is_needed || self.is_spent() {
                     break;
-                };
-                self.list_batch(&mut listing, &header, batch, is_aborted(&header));
+                }
+                self.list_batch(&mut listing, &header, &slice.bytes.slice(place.clone()), is_aborted(&header));
                 length = place.end;
             }
             if listing.offer.to == reached {
@@ -117,21 +121,23 @@ impl Offers {
     }
 
     /// Adds the wanted offsets up to the end of a batch.
-    fn list_batch(&mut self, listing: &mut OfferBuilder<'_>, header: &BatchHeader, batch: &[u8], is_aborted: bool) {
+    fn list_batch(&mut self, listing: &mut OfferBuilder<'_>, header: &BatchHeader, batch: &Bytes, is_aborted: bool) {
         let (spans, end) = (self.spans(header, batch, is_aborted), header.last_offset().saturating_add(1));
         let listed = listing.offer.batches.len();
         listing.add(end, &spans);
-        let OfferBuilder { plan, now, offer, planned } = listing;
+        let OfferBuilder { plan, reader, now, offer, planned } = listing;
         let pieces = offer.batches.get(listed..).unwrap_or_default();
         self.records -= pieces.iter().map(|piece| piece.end() - piece.start() + 1).sum::<i64>();
         self.batches = self.batches.saturating_sub(pieces.len());
-        let now = now.filter(|now| header.latest_timestamp() > *now);
+        // The header of a compressed batch is unchecked if it was written before the topic became scheduled.
+        let may_understate = header.records > 1 && header.codec() != Some(Codec::None);
+        let now = now.filter(|now| may_understate || header.latest_timestamp() > *now);
         let mut wanted =
             pieces.iter().flat_map(|piece| plan.inspect_from.max(*piece.start())..=*piece.end()).peekable();
         if wanted.peek().is_none() || !(plan.needs_keys || now.is_some()) {
             return;
         }
-        let Ok(plain) = header.plain_records(batch, RecordIter::max_decompressed()) else {
+        let Some(plain) = reader.records(header, batch, RecordIter::max_decompressed()) else {
             // The batch is malformed or huge. Its jobs must still be delivered, or they could never be given up.
             let due = now.map_or(0, |_| header.latest_timestamp());
             self.decompressed += MAX_DECOMPRESSED;

@@ -1,10 +1,80 @@
-//! Finds the batches in the bytes that were read from a log.
+//! Finds the batches in the bytes that were read from a log, and cuts them down to the acquired records.
 
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use millrace_protocol::BatchHeader;
-use millrace_types::Offset;
+use millrace_pools::Kind;
+use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord};
+use millrace_types::{Offset, TopicPartition};
+
+use crate::connection_state::ConnectionState;
+use crate::front_state::FrontState;
+use crate::job_batches::JobBatches;
+
+/// A smaller batch is always sent whole.
+const MIN_THINNED_BYTES: usize = 1_024;
+/// The bits of a batch's attributes that name its codec.
+const CODEC_BITS: i16 = 0x07;
+
+/// Ascending offsets, each with its delivery count.
+type Acquired = [(RangeInclusive<Offset>, i16)];
+
+/// Reads the records in the batches of one partition.
+#[derive(Clone, Copy)]
+pub(super) struct BatchReader<'a> {
+    pub(super) front: &'a FrontState,
+    /// The connection whose owner pays for cached records.
+    pub(super) client: Option<&'a ConnectionState>,
+    pub(super) partition: TopicPartition,
+}
+
+impl BatchReader<'_> {
+    /// Returns the records of `batch`, unless they cannot be decompressed within `limit`.
+    pub(super) fn records(&self, header: &BatchHeader, batch: &Bytes, limit: usize) -> Option<Bytes> {
+        if header.codec() == Some(Codec::None) {
+            return Some(batch.slice(HEADER_LEN..));
+        }
+        let front = self.front;
+        let payer = || Some(front.pools.get(Kind::Delayed).account(&self.client?.owner(&front.directory.image())));
+        front.job_batches.records(self.partition, header, batch, limit, payer)
+    }
+
+    /// Returns `batch` with only its `acquired` records and without compression, if that pays. It has the form that
+    /// compaction leaves, which every client reads. The size of all its records is taken from `budget`.
+    pub(super) fn thin(
+        &self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        acquired: &Acquired,
+        budget: &mut usize,
+    ) -> Option<Bytes> {
+        let is_plain = header.codec() == Some(Codec::None);
+        let count: i64 = within(header, acquired).map(|span| span.end() - span.start() + 1).sum();
+        let is_small_part = count * (if is_plain { 2 } else { 4 }) <= i64::from(header.records);
+        // The new checksum would hide corruption from the client. The cache checks compressed batches.
+        if batch.len() < MIN_THINNED_BYTES || !is_small_part || (is_plain && !header.is_checksum_valid(batch)) {
+            return None;
+        }
+        let limit = JobBatches::capacity(self.front.pools.get(Kind::Delayed)).min(*budget);
+        let plain = self.records(header, batch, limit);
+        *budget = budget.saturating_sub(plain.as_ref().map_or(limit, Bytes::len));
+        let plain = plain?;
+        let mut rest = &*plain;
+        let mut records = std::iter::from_fn(|| RawRecord::take(&mut rest).ok());
+        let wanted = within(header, acquired).flatten();
+        let kept = wanted.map_while(|offset| records.find(|record| header.offset_of(record) == offset));
+        let thin = BatchHeader { attributes: header.attributes & !CODEC_BITS, ..*header }.rewritten(kept, None).ok()?;
+        let is_complete = i64::from(BatchHeader::parse(&thin).ok()?.records) == count;
+        (is_complete && thin.len() < batch.len()).then(|| thin.into())
+    }
+}
+
+/// The `acquired` offsets of one batch.
+fn within<'a>(header: &BatchHeader, acquired: &'a Acquired) -> impl Iterator<Item = RangeInclusive<Offset>> + use<'a> {
+    let (first, last) = (header.base_offset, header.last_offset());
+    let rest = acquired.iter().skip(acquired.partition_point(|(offsets, _)| *offsets.end() < first));
+    rest.map(move |(it, _)| first.max(*it.start())..=last.min(*it.end())).take_while(|span| !span.is_empty())
+}
 
 /// Iterates over the headers of the batches in `bytes`, each with the batch's place in `bytes`.
 pub(super) fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<usize>)> {
@@ -17,16 +87,24 @@ pub(super) fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<
     })
 }
 
-/// Returns the batches of `pieces` that have `acquired` records. They are copied only if they are not adjacent.
-pub(super) fn cut(pieces: &[Bytes], acquired: &[(RangeInclusive<Offset>, i16)]) -> Bytes {
-    let has_acquired = |header: &BatchHeader| {
-        let next = acquired.get(acquired.partition_point(|(offsets, _)| *offsets.end() < header.base_offset));
-        next.is_some_and(|(offsets, _)| *offsets.start() <= header.last_offset())
-    };
+/// Returns the batches of `pieces` that have `acquired` records, or what `thin` makes of them. Whole batches are copied
+/// only if they are not adjacent.
+pub(super) fn cut(
+    pieces: &[Bytes],
+    acquired: &Acquired,
+    mut thin: impl FnMut(&BatchHeader, &Bytes) -> Option<Bytes>,
+) -> Bytes {
     let mut kept: Vec<Bytes> = Vec::new();
     for piece in pieces.iter().filter(|_| !acquired.is_empty()) {
         let mut places: Vec<Range<usize>> = Vec::new();
-        for (_, place) in batches(piece).filter(|(header, _)| has_acquired(header)) {
+        for (header, place) in batches(piece) {
+            let Some(span) = within(&header, acquired).next() else { continue };
+            if span != (header.base_offset..=header.last_offset())
+                && let Some(batch) = thin(&header, &piece.slice(place.clone()))
+            {
+                kept.extend(places.drain(..).map(|place| piece.slice(place)).chain([batch]));
+                continue;
+            }
             let joined = places.pop_if(|last| last.end == place.start);
             places.push(joined.map_or(place.start, |last| last.start)..place.end);
         }

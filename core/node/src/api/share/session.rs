@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::RoutedCall;
-use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
+use millrace_coordinator::{Job, LeaseCall, MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
+use millrace_metadata::membership::Feature;
 use millrace_pools::Kind;
-use millrace_replica::ConnectionId;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
@@ -51,35 +51,27 @@ pub(super) struct Opened {
 
 /// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
 pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
-    cx.injected(Resource::Cluster)?;
-    check_supported(cx)?;
-    let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
-    let id =
-        |text: Option<StrBytes>, max| text.filter(|text| (1..=max).contains(&text.len())).map(|id| groups::text(&id));
-    let group = id(request.group, i16::MAX as usize).ok_or_else(|| invalid("The group id is empty or too long."))?;
-    let member =
-        id(request.member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
-    cx.require(Operation::Read, Resource::Group(&group))?;
-    let (key, closes) = ((group, member), request.epoch == CLOSE_EPOCH);
-    if request.epoch == OPEN_EPOCH {
-        if !is_fetch {
-            return Err(ErrorCode::InvalidShareSessionEpoch.into());
-        }
-        if request.named.iter().any(|(_, batches)| !batches.is_empty()) {
-            return Err(invalid("The first request of a share session cannot acknowledge records."));
-        }
-        let account = cx.shared.pools.get(Kind::ShareSessions).account(&cx.connection.owner(&cx.directory.image()));
-        let session = ShareSession::open(&cx.shared.share_sessions, &account, cx.out.token());
-        cx.connection.share_sessions.insert(key.clone(), session);
-    }
-    let sessions = &mut cx.connection.share_sessions;
-    let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
-    if request.epoch != OPEN_EPOCH && !closes {
-        session.advance(request.epoch)?;
-    }
+    let (key, closes) = (permitted(cx, request.group, request.member)?, request.epoch == CLOSE_EPOCH);
+    let image = cx.image();
+    let is_queue = image.is_queue(&key.0) && image.membership().supports(Feature::SlowJobs);
+    let has_acks = request.named.iter().any(|(_, batches)| !batches.is_empty());
+    find(cx, &key, request.epoch, is_fetch, has_acks)?;
     let mut named: BTreeMap<TopicPartition, Vec<_>> = BTreeMap::new();
     for (partition, batches) in request.named {
         named.entry(partition).or_default().extend(batches);
+    }
+    let part = |(at, batches): (_, Vec<_>)| (at, Part::named(at, &batches, request.renews));
+    let sessions = &mut cx.connection.share_sessions;
+    let Some(session) = sessions.get_mut(&key) else {
+        if !is_queue || !has_acks || named.len() > MAX_PARTITIONS {
+            return Err(ErrorCode::ShareSessionNotFound.into());
+        }
+        // Finished jobs count without a session too. The worker learns of the loss when it only fetches.
+        let origin = origin(cx.shared, cx.connection.id.0, cx.out.token());
+        return Ok(Opened { key, origin, closes: false, parts: named.into_iter().map(|it| part(it).1).collect() });
+    };
+    if request.epoch != OPEN_EPOCH && !closes {
+        session.advance(request.epoch)?;
     }
     let added = named.keys().filter(|partition| !session.partitions.contains_key(partition)).count();
     let reserved = if session.partitions.len() + added > MAX_PARTITIONS {
@@ -99,7 +91,6 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         named.keys().for_each(|partition| _ = session.partitions.entry(*partition).or_default());
         request.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
     }
-    let part = |(at, batches): (_, Vec<_>)| (at, Part::named(at, &batches, request.renews));
     let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect();
     for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
         let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
@@ -108,19 +99,78 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     }
     // Each fetch begins with another partition, so that a busy one cannot starve the others.
     let mut parts: Vec<Part> = parts.into_values().collect();
-    let turn = session.fetches.checked_rem(parts.len());
+    // A holder fetches only once, so its random id chooses.
+    let first = if LeaseCall::is_holder(&key.1) { (Job::hash(Some(key.1.as_bytes())) >> 16) as usize } else { 0 };
+    let turn = session.fetches.wrapping_add(first).checked_rem(parts.len());
     parts.rotate_left(turn.unwrap_or(0));
     session.fetches = session.fetches.wrapping_add(usize::from(is_fetch));
-    let origin = origin(cx.shared, cx.connection.id, session);
+    session.held = parts.iter().map(Part::decided).fold(session.held, u64::saturating_sub);
+    session.worked_at = is_queue.then_some(cx.now.instant);
+    let origin = origin(cx.shared, session.connection, session.response);
     if closes {
         sessions.remove(&key);
     }
     Ok(Opened { key, origin, closes, parts })
 }
 
-fn origin(shared: &FrontState, connection: ConnectionId, session: &ShareSession) -> ShareOrigin {
-    let (process, response) = (shared.process, session.response);
-    ShareOrigin { process, connection: connection.0, response, is_repeat: false, is_cut: false }
+fn invalid(why: &str) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, why)
+}
+
+/// Checks the ids of a request, and that the client may read the group.
+fn permitted(
+    cx: &mut Context<'_>,
+    group: Option<StrBytes>,
+    member: Option<StrBytes>,
+) -> Result<ShareSessionKey, Refusal> {
+    cx.injected(Resource::Cluster)?;
+    check_supported(cx)?;
+    let id =
+        |text: Option<StrBytes>, max| text.filter(|text| (1..=max).contains(&text.len())).map(|id| groups::text(&id));
+    let group = id(group, i16::MAX as usize).ok_or_else(|| invalid("The group id is empty or too long."))?;
+    let member = id(member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
+    cx.require(Operation::Read, Resource::Group(&group))?;
+    Ok((group, member))
+}
+
+/// Gives the connection the member's parked session, or a new one if `epoch` asks for that.
+fn find(
+    cx: &mut Context<'_>,
+    key: &ShareSessionKey,
+    epoch: i32,
+    is_fetch: bool,
+    has_acks: bool,
+) -> Result<(), Refusal> {
+    if !cx.connection.share_sessions.contains_key(key)
+        && let Some(parked) = cx.shared.parked_sessions.take(key, &cx.connection.principal)
+        && epoch != OPEN_EPOCH
+    {
+        cx.connection.share_sessions.insert(key.clone(), parked);
+    }
+    if epoch != OPEN_EPOCH {
+        return Ok(());
+    }
+    if !is_fetch {
+        return Err(ErrorCode::InvalidShareSessionEpoch.into());
+    }
+    if has_acks {
+        return Err(invalid("The first request of a share session cannot acknowledge records."));
+    }
+    let (mut connection, mut response) = (cx.connection.id.0, cx.out.token());
+    if let Some(mut replaced) = cx.connection.share_sessions.remove(key) {
+        replaced.disown();
+        (connection, response) = (replaced.connection, response.max(replaced.response));
+    }
+    let places = cx.shared.pools.get(Kind::ShareSessions);
+    cx.shared.parked_sessions.make_room(places, cx.now.instant);
+    let account = places.account(&cx.connection.owner(&cx.directory.image()));
+    let session = ShareSession::open(&cx.shared.share_sessions, &account, connection, response);
+    cx.connection.share_sessions.insert(key.clone(), session);
+    Ok(())
+}
+
+fn origin(shared: &FrontState, connection: u64, response: u64) -> ShareOrigin {
+    ShareOrigin { process: shared.process, connection, response, is_repeat: false, is_cut: false }
 }
 
 /// Wraps a call to the coordinator of `group`.
@@ -129,15 +179,21 @@ pub(super) fn to_coordinator(group: &Arc<str>, call: &ShareCall) -> Call {
 }
 
 /// Ends the share sessions of a closed connection, and releases the records that their members hold. If such a call is
-/// lost, the records are released when their locks expire.
+/// lost, the records are released when their locks expire. A worker of a queue keeps its jobs and its session.
 pub(crate) fn close_share_sessions(shared: &FrontState, connection: &mut ConnectionState, out: &mut Outbox) {
-    for ((group, member), session) in std::mem::take(&mut connection.share_sessions) {
-        let origin = Some(ShareOrigin { is_cut: true, ..origin(shared, connection.id, &session) });
+    for (key, session) in std::mem::take(&mut connection.share_sessions) {
+        // The locks of a holder belong to no connection, and it never resumes its session.
+        if LeaseCall::is_holder(&key.1) {
+            continue;
+        }
+        let (group, member) = key.clone();
+        let origin = Some(ShareOrigin { is_cut: true, ..origin(shared, session.connection, session.response) });
         let (directory, image) = (&shared.directory, shared.directory.image());
         let led = |at: &TopicPartition| Part::new(*at).survey(directory, &image).map(|(_, exchange)| exchange);
         let partitions = session.partitions.keys().filter_map(led).collect();
         let call = ShareCall::Exchange { member, origin, max_records: 0, is_exact: false, closes: true, partitions };
         let token = out.token();
         out.calls.push((token, to_coordinator(&group, &call)));
+        shared.parked_sessions.park(key, &connection.principal, session);
     }
 }

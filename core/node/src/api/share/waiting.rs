@@ -16,7 +16,7 @@ use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, S
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
-use super::offer::{Offers, ReadSettings, Wanted};
+use super::offer::{MAX_DECOMPRESSED, Offers, ReadSettings, Wanted};
 use super::part::Part;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::access::Resource;
@@ -201,7 +201,8 @@ impl PendingShareRequest {
     /// it repeats. The entries have offers if the request fetches and `may_offer`.
     fn read(&mut self, cx: &mut Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
         let image = cx.image();
-        let mut offers = self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(self.reading, &wanted));
+        let mut offers =
+            self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(&self.key.0, self.reading, &wanted));
         let mut exchanges = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
             if !part.is_permitted(cx, &image) {
@@ -244,19 +245,21 @@ impl PendingShareRequest {
         answer: ShareAnswer,
     ) -> Result<Resume, WireError> {
         self.asks_all = false;
+        let mut budget = MAX_DECOMPRESSED;
         for (at, result) in indexes.into_iter().zip(answer.0) {
             if let Some(part) = self.parts.get_mut(at) {
                 if let Some(plan) = &result.plan {
                     cx.shared.delays.report((part.own, self.key.0.clone()), plan.room, cx.now.instant);
                 }
-                part.exchanged(result);
+                part.exchanged(cx, result, &mut budget);
             }
         }
         let is_withheld = self.parts.iter().any(|part| {
             part.position == Some(SharePosition::Withheld) || part.plan.as_ref().is_some_and(|plan| plan.awaits_member)
         });
         if let Some(wanted) = self.wanted.as_mut().filter(|_| is_withheld) {
-            wanted.deadline = wanted.deadline.min(cx.now.instant.after(WITHHELD_WAIT));
+            let wait = self.parts.iter().filter_map(|part| part.plan.as_ref()?.max_wait()).min();
+            wanted.deadline = wanted.deadline.min(cx.now.instant.after(wait.unwrap_or(WITHHELD_WAIT)));
         }
         if self.wanted.is_none() || self.parts.iter().any(Part::has_result) { self.finish(cx) } else { self.go_on(cx) }
     }
@@ -286,8 +289,13 @@ impl PendingShareRequest {
             part.error = ErrorCode::KafkaStorageError;
         }
         if let Some(session) = cx.connection.share_sessions.get_mut(&self.key) {
-            if self.parts.iter().any(|part| !part.acquired.is_empty()) {
-                session.response = cx.out.token();
+            let acquired = self.parts.iter().flat_map(|part| &part.acquired);
+            let count: u64 = acquired.map(|(offsets, _)| offsets.end().abs_diff(*offsets.start()) + 1).sum();
+            if count > 0 {
+                session.response = cx.out.token().max(session.response.saturating_add(1));
+                session.held = session.held.saturating_add(count);
+            } else if self.parts.iter().any(|part| part.acknowledged == ErrorCode::CoordinatorNotAvailable) {
+                session.disown();
             }
             for part in self.parts.iter().filter(|part| part.fetches) {
                 session.partitions.insert(

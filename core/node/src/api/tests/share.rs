@@ -4,6 +4,7 @@ mod faults;
 mod queues;
 mod remote;
 mod version_2;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The state of a connection's quotas, as its host needs it.
 
 use millrace_pools::Owner;
-use millrace_types::Principal;
+use millrace_types::{Instant, Principal};
 
 use super::Connection;
 use crate::connection::request::Request;
@@ -34,6 +34,13 @@ impl Connection {
     #[must_use]
     pub fn is_muted(&self) -> bool {
         self.state.throttle.is_muted()
+    }
+
+    /// Whether the client is a worker that holds jobs of a queue. It may be silent for hours, and may drop its
+    /// acknowledgements if the connection is closed as idle.
+    #[must_use]
+    pub fn runs_jobs(&self, now: Instant) -> bool {
+        self.state.share_sessions.values().any(|session| session.runs_jobs(now))
     }
 
     /// Whether the connection is muted, and none of its requests has begun. A shutdown need not wait for such requests.

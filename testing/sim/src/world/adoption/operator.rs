@@ -20,6 +20,7 @@ use super::told::Told;
 use crate::coverage::Case;
 use crate::options::AdoptionOptions;
 use crate::workload::BOOTSTRAP;
+use crate::world::carry::{self, JOBS, Workers};
 use crate::world::host::{Host, run};
 use crate::world::line::{Line, Way};
 use crate::world::machine::Machine;
@@ -38,6 +39,14 @@ impl World {
         handle.spawn(Owner::Run("the operator"), operate(handle.clone(), own, 1_000 * self.options.safety_ms));
     }
 
+    /// Notes what the promotion must have carried of the queue. A forced one promises nothing.
+    fn promote_book(&mut self) -> Option<()> {
+        let promotion = self.newest.as_deref()?.topic(JOBS)?.adopted.as_ref()?.promotion;
+        let began = self.adoption.checked_at.filter(|_| promotion == Some(Promotion::Checked))?;
+        self.book.replace_with(|book| book.carried(began));
+        Some(())
+    }
+
     pub(super) fn is_promoted(&self) -> bool {
         let mut topics = self.newest.iter().flat_map(|image| image.topics());
         topics.any(|topic| topic.adopted.is_some() && !topic.is_mirror())
@@ -47,15 +56,24 @@ impl World {
 async fn operate(handle: Handle, own: AdoptionOptions, safety: u64) {
     handle.until(|world| world.members().all(Machine::is_ready)).await;
     handle.until(|world| world.adoption.source.cluster.iter().all(|source| source.phase != Phase::Setup)).await;
-    while run(&handle, link).await.is_none() {
+    if own.has_queue {
+        carry::set_up(&handle, Way::Source).await;
+    }
+    while run(&handle, async move |host: &Host| link(host, own.has_queue).await).await.is_none() {
         handle.sleep(200_000).await;
     }
     handle.until(|world| world.phase != Phase::Setup).await;
     handle.act(move |world| world.start_applications(own));
     handle.spawn(Owner::Run("the operator that checks"), check(Operator::new(&handle), safety));
     let Some(kind) = own.promotion else { return };
-    handle.sleep(safety / 4).await;
-    handle.pause(safety / 2).await;
+    if own.has_queue {
+        let _workers = Workers::start(&handle, Way::Source, false).await;
+        carry::send_jobs(&handle, Way::Source, false).await;
+        handle.pause(400_000).await;
+    } else {
+        handle.sleep(safety / 4).await;
+        handle.pause(safety / 2).await;
+    }
     if kind == Promotion::Forced && !own.aims {
         handle.act(|world| world.adoption.is_cut_off = world.rng.chance(50));
     }
@@ -66,11 +84,17 @@ async fn operate(handle: Handle, own: AdoptionOptions, safety: u64) {
     }
     let mut operator = Operator::new(&handle);
     operator.promote_at_last(kind, own.fences, !has_rival).await;
+    if own.has_queue && handle.with(World::promote_book).await.is_some() {
+        carry::resume(&handle).await;
+        let _workers = Workers::start(&handle, Way::Here, true).await;
+        carry::finish(&handle).await;
+    }
     operator.leave().await;
 }
 
-async fn link(host: &Host) -> Result<plan::Plan> {
-    plan::start(&host.connect().await, host, "source", &[BOOTSTRAP.to_owned()], "table|payments".into()).await
+async fn link(host: &Host, has_queue: bool) -> Result<plan::Plan> {
+    let topics = if has_queue { "table|payments|.*jobs" } else { "table|payments" };
+    plan::start(&host.connect().await, host, "source", &[BOOTSTRAP.to_owned()], topics.into()).await
 }
 
 async fn check(mut operator: Operator, safety: u64) {

@@ -16,7 +16,7 @@ use crate::ledger;
 use crate::observed::Part;
 use crate::options::{LONG_RETENTION_MS, TABLE};
 use crate::queue::Micros;
-use crate::world::World;
+use crate::world::{World, carry};
 
 impl World {
     fn forgets(&self, part: &Part) -> bool {
@@ -42,7 +42,7 @@ impl World {
 
     /// Checks the cuts that a promotion has told the operator.
     pub(super) fn check_cuts(&mut self, promoted: &Promoted) {
-        for told in &promoted.partitions {
+        for told in promoted.partitions.iter().filter(|told| !carry::TOPICS.contains(&&*told.topic)) {
             let cut = self.adoption.mirrors.get(&Part::new(&told.topic, told.partition)).and_then(|mirror| mirror.cut);
             if cut != Some(told.cut) {
                 self.history.violated("cut", format!("the operator gets {told:?}, but the cut is {cut:?}"));

@@ -9,7 +9,7 @@ use crate::coverage::Case;
 use crate::ledger::{self, Batch, Kind};
 use crate::observed::Part;
 use crate::options::TABLE;
-use crate::world::World;
+use crate::world::{World, carry};
 
 /// A replica after its last step.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl World {
         if &*topic.name == CONSUMER_OFFSETS {
             return self.watch_imports(view);
         }
-        if topic.adopted.is_none() {
+        if topic.adopted.is_none() || carry::TOPICS.contains(&&*topic.name) {
             return;
         }
         let (part, is_mirror) = (Part::new(&topic.name, partition.partition), topic.is_mirror());

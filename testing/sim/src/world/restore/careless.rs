@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use millrace_ask::Clock;
 use millrace_backup::point;
 use millrace_backup::undo::{self, Order, State};
 use millrace_metadata::{
-    Command, CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, DeleteTopics, ResourceChange,
+    Command, CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, DeleteTopics, Image, ResourceChange,
     SetConfigs, TopicRef,
 };
 use millrace_types::{Offset, TopicId};
@@ -162,27 +163,7 @@ impl Careless {
         let Some((path, content)) = handle.with(move |world| world.any_point_with(topic)).await else {
             return Some(());
         };
-        let order = Order {
-            topic: topic.to_owned(),
-            name: name.to_owned(),
-            point: Some(path.clone()),
-            replaces: true,
-            accepts_loss: true,
-            configs: ["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())).to_vec(),
-            ..Order::default()
-        };
-        let submit = async move |host: &Host| {
-            undo::order(&Broker::new(host), &order).await.map(|_| host.directory.image().epoch())
-        };
-        let epoch = run(handle, submit).await?;
-        let (image, state) = loop {
-            let image = handle.with(|world| world.newest.clone()).await?;
-            let state = undo::state(&image, name);
-            if image.epoch() >= epoch && !matches!(state, Some((State::Running, _))) {
-                break (image, state);
-            }
-            handle.sleep(40_000).await;
-        };
+        let (image, state) = run_undo(handle, &path, topic, name).await?;
         if self.doubtful_topics.contains(name) {
             return Some(());
         }
@@ -224,6 +205,35 @@ impl Careless {
     }
 }
 
+/// Orders an undo from the point at `path`, and waits for its end. Returns `None` if the outcome is unknown.
+pub(super) async fn run_undo(
+    handle: &Handle,
+    path: &str,
+    topic: &str,
+    name: &str,
+) -> Option<(Arc<Image>, Option<(State, String)>)> {
+    let order = Order {
+        topic: topic.to_owned(),
+        name: name.to_owned(),
+        point: Some(path.to_owned()),
+        replaces: true,
+        accepts_loss: true,
+        configs: ["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())).to_vec(),
+        ..Order::default()
+    };
+    let submit =
+        async move |host: &Host| undo::order(&Broker::new(host), &order).await.map(|_| host.directory.image().epoch());
+    let epoch = run(handle, submit).await?;
+    loop {
+        let image = handle.with(|world| world.newest.clone()).await?;
+        let state = undo::state(&image, name);
+        if image.epoch() >= epoch && !matches!(state, Some((State::Running, _))) {
+            return Some((image, state));
+        }
+        handle.sleep(40_000).await;
+    }
+}
+
 /// Reads the topic to its end, unless the client knows an earlier one of that name.
 async fn read(client: &Client, name: &'static str, id: TopicId, start: Offset) -> Option<Vec<Record>> {
     client.leader((name, 0)).filter(|(_, known)| *known == id.0)?;
@@ -232,7 +242,7 @@ async fn read(client: &Client, name: &'static str, id: TopicId, start: Offset) -
 }
 
 impl World {
-    fn any_point_with(&mut self, topic: &str) -> Option<(String, Rc<Content>)> {
+    pub(super) fn any_point_with(&mut self, topic: &str) -> Option<(String, Rc<Content>)> {
         let own = self.restore.truth.points.held.iter().filter(|(path, _)| self.restore.own_points.contains(*path));
         let all: Vec<_> = own.filter(|(_, content)| content.point.saved(topic).is_some()).collect();
         self.rng.choose(&all).map(|&(path, content)| (path.clone(), Rc::clone(content)))

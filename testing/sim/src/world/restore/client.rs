@@ -53,16 +53,24 @@ pub(super) struct Producer {
     sequences: BTreeMap<Place, i32>,
 }
 
-pub(super) struct Client {
-    pub(super) handle: Handle,
-    pub(super) line: Line,
+pub(in crate::world) struct Client {
+    pub(in crate::world) handle: Handle,
+    pub(in crate::world) line: Line,
     pub(super) cluster: Cluster,
 }
 
 /// Runs `attempt` with new clients until it succeeds.
-pub(super) async fn persist<T>(handle: &Handle, mut attempt: impl AsyncFnMut(&Client) -> Option<T>) -> T {
+pub(in crate::world) async fn persist<T>(handle: &Handle, attempt: impl AsyncFnMut(&Client) -> Option<T>) -> T {
+    persist_at(handle, Way::Here, attempt).await
+}
+
+pub(in crate::world) async fn persist_at<T>(
+    handle: &Handle,
+    way: Way,
+    mut attempt: impl AsyncFnMut(&Client) -> Option<T>,
+) -> T {
     loop {
-        let line = Line::open(handle, Way::Here).await;
+        let line = Line::open(handle, way).await;
         if let Ok(cluster) = source::cluster(&line).await
             && let Some(result) = attempt(&Client { handle: handle.clone(), line, cluster }).await
         {
@@ -74,7 +82,7 @@ pub(super) async fn persist<T>(handle: &Handle, mut attempt: impl AsyncFnMut(&Cl
 
 impl Client {
     #[track_caller]
-    fn check(&self, code: i16) -> Option<()> {
+    pub(in crate::world) fn check(&self, code: i16) -> Option<()> {
         let line = std::panic::Location::caller().line();
         if code == 0 {
             return Some(());
@@ -112,7 +120,7 @@ impl Client {
         Some((Target::Broker(topic.leaders.get(usize::try_from(partition).ok()?)?.broker?), topic.id?.0))
     }
 
-    async fn produce(&self, place: Place, batch: Bytes, producer: Option<&str>) -> Option<Offset> {
+    pub(in crate::world) async fn produce(&self, place: Place, batch: Bytes, producer: Option<&str>) -> Option<Offset> {
         let (leader, id) = self.leader(place)?;
         let rows = vec![PartitionProduceData::default().with_index(place.1).with_records(Some(batch))];
         let request = ProduceRequest::default().with_transactional_id(producer.map(|name| text(name).into()));
@@ -227,7 +235,7 @@ impl Client {
         self.line.ask(self.leader(place)?.0, request.into()).await.ok().map(drop)
     }
 
-    pub(super) async fn read_to_end(&self, place: Place, mut position: Offset) -> Option<Vec<Record>> {
+    pub(in crate::world) async fn read_to_end(&self, place: Place, mut position: Offset) -> Option<Vec<Record>> {
         let mut all = Vec::new();
         loop {
             let read = self.fetch(place, position).await?;

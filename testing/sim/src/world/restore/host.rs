@@ -53,6 +53,7 @@ impl Broker {
             if is_consistent(&point) && !own.reuses_id && (own.truth.losses == 0 || point.generation > 0) {
                 let facts = own.facts.iter().filter(|(at, _)| *at < began).map(|(_, fact)| *fact).collect();
                 own.truth.promises.insert(path.clone(), facts);
+                own.truth.books.insert(path.clone(), world.book.borrow().carried(began));
             }
             own.own_points.insert(path);
             world.history.coverage.count(Case::Point, true);

@@ -101,6 +101,10 @@ pub(super) async fn connect(client: &Client) -> Option<()> {
 }
 
 impl World {
+    pub(super) fn has_ordered(&self) -> bool {
+        self.restore.facts.iter().any(|(at, fact)| *at > 0 && matches!(fact, Fact::Order(_)))
+    }
+
     /// Until its anchors exist, a point protects only the input of the groups that it has.
     fn points_know(&self, group: &str) -> bool {
         self.points().next_back().is_some_and(|(_, point)| point.groups.contains_key(group))

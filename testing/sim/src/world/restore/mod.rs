@@ -7,17 +7,18 @@
 //! | `operator.rs` | the loss, and the restore |
 //! | `careless.rs` | the mistakes in a running cluster, and their undo |
 //! | `points.rs` | the content of each point, and the drills |
-//! | `client.rs`, `jobs.rs`, `numbers.rs` | the applications: transactions, schemas and locks |
+//! | `client.rs`, `jobs.rs`, `numbers.rs`, `queue.rs` | the applications: transactions, schemas, locks and a queue |
 //! | `verdict.rs` | the checks of the last cluster's records |
 
 mod careless;
-mod client;
+pub(super) mod client;
 mod host;
 mod jobs;
 mod listings;
 mod numbers;
 mod operator;
 mod points;
+mod queue;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ use millrace_types::Offset;
 
 use self::listings::Listings;
 use self::points::Points;
+use super::carry::Book;
 use super::{Report, World};
 use crate::broker::Happening;
 use crate::observed::Value;
@@ -59,6 +61,8 @@ struct Truth {
     points: Points,
     /// The points from which the applications can go on, by their paths, and the facts that each must have.
     promises: BTreeMap<String, Vec<Fact>>,
+    /// The queue's jobs at each of these points.
+    books: BTreeMap<String, Book>,
     /// The objects with records after a restored point.
     later: BTreeSet<String>,
     /// The last value of a record.
@@ -137,10 +141,6 @@ impl World {
     pub(super) fn marker_delay(&mut self) -> Option<Micros> {
         let percent = self.options.restore?.slow_marker_percent;
         self.fault_rng.chance(percent).then(|| self.fault_rng.between(1, 80_000))
-    }
-
-    fn has_ordered(&self) -> bool {
-        self.restore.facts.iter().any(|(at, fact)| *at > 0 && matches!(fact, Fact::Order(_)))
     }
 
     fn acknowledge(&mut self, fact: Fact) {

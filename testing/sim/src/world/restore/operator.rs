@@ -13,7 +13,7 @@ use millrace_tier::{Failure, PartitionPath, Request, StoreError};
 use super::client::persist;
 use super::host::Broker;
 use super::points::is_foreign_write;
-use super::{CLUSTERS, careless, jobs, numbers, verdict};
+use super::{CLUSTERS, careless, jobs, numbers, queue, verdict};
 use crate::coverage::Case;
 use crate::invariant::stored;
 use crate::options::{RestoreOptions, TopicKind};
@@ -31,7 +31,7 @@ impl World {
         }
         handle.spawn(Owner::Run("the operator"), operate(handle.clone(), losses, own));
         if losses < own.losses {
-            handle.spawn(Owner::Run("the wait for a point"), lose(handle.clone(), losses));
+            handle.spawn(Owner::Run("the wait for a point"), lose(handle.clone(), losses, own.has_queue));
         }
     }
 
@@ -105,6 +105,7 @@ impl World {
         let (path, point) = plan.point.as_ref()?;
         self.trace.line(self.micros(), format_args!("restore of {path} into {}: {:?}", plan.generation, point.ends));
         self.restore.facts = self.restore.truth.promises[path].iter().map(|fact| (0, *fact)).collect();
+        self.book.replace(self.restore.truth.books[path].clone());
         let mut ends = point.ends.values().flat_map(|ends| ends.values());
         self.history.coverage.count(Case::OpenAtPoint, ends.any(|end| end.undecided.is_some_and(|at| at < end.end)));
         self.note_later(&plan);
@@ -133,11 +134,13 @@ impl World {
 }
 
 /// Loses the cluster at a random moment after its first point, or during its restore.
-async fn lose(handle: Handle, losses: usize) {
+async fn lose(handle: Handle, losses: usize, has_queue: bool) {
     handle.until(|world| world.phase != Phase::Setup).await;
     let is_early = losses > 0 && handle.with(|world| world.rng.chance(50)).await;
     if !is_early {
-        if handle.with(|world| world.rng.chance(85)).await {
+        if has_queue {
+            handle.until(World::has_saved_job).await;
+        } else if handle.with(|world| world.rng.chance(85)).await {
             handle.until(World::has_ordered).await;
         }
         handle.until(World::has_point).await;
@@ -176,6 +179,9 @@ async fn operate(handle: Handle, losses: usize, options: RestoreOptions) {
     handle.act(|world| world.restore.listings.rng = world.rng.split());
     while losses > 0 && restore(&handle).await.is_none() {
         handle.pause(300_000).await;
+    }
+    if options.has_queue {
+        return queue::work(&handle, losses == options.losses).await;
     }
     if options.backs_up_all {
         handle.until(|world| world.newest.iter().any(|image| image.tiering().backs_up_all)).await;
@@ -294,6 +300,10 @@ async fn restore(handle: &Handle) -> Option<()> {
         step(handle, plan.step(at, false)).await?;
     }
     for (group, saved) in plan.offsets().0 {
+        if saved.is_share {
+            step(handle, Step::ShareGroup { id: group, group: saved, backup: None }).await?;
+            continue;
+        }
         for (topic, number, offset, _) in saved.offsets {
             persist(handle, async |client| client.commit(&group, (&topic, number), offset).await).await;
         }

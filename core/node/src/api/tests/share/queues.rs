@@ -115,7 +115,7 @@ fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
 
 #[test]
 fn a_fetch_does_not_wait_if_only_the_last_of_many_jobs_of_its_member_has_a_successor() {
-    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.worker.concurrency", "200"), ("share.ordering", "key")]);
     let keys: Vec<String> = (0..100).chain([99]).map(|key| key.to_string()).collect();
     fixture.schedule(Codec::None, &keys.iter().map(|key| (key.as_str(), 0)).collect::<Vec<_>>());
     assert_eq!(acquired(&fixture.fetch("a", 200)), [(0, 99, 1)]);
@@ -136,7 +136,7 @@ fn a_broken_connection_frees_no_key() {
 
 #[test]
 fn the_keys_of_compressed_batches_keep_their_order() {
-    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.worker.concurrency", "9"), ("share.ordering", "key")]);
     fixture.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
     fixture.produce(0, &["no key", "no key"]);
     assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1), (2, 2, 1), (4, 5, 1)]);
@@ -234,10 +234,24 @@ fn a_dead_letter_has_its_record_and_kafkas_headers() {
     assert_eq!(
         shown,
         [
-            "77 k v trace=null topic=t partition=1 offset=1 group=g delivery.count=3 message=Offset rejected by client.",
+            "77 k v trace=null topic=t partition=1 offset=1 group=g delivery.count=3 message=Offset rejected by client. timestamp=1",
             "77 null null topic=t partition=1 offset=2 group=g delivery.count=3 message=Offset delivery count exceeded the threshold. topic.id=ID"
         ]
     );
+}
+
+#[test]
+fn a_dead_letter_without_a_copy_has_only_the_timestamp_of_its_record() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.world.topic("dlq.g", 1, &[(TAKES_DEAD_LETTERS.name, "true")]);
+    fixture.configure("bob", &[(DEAD_LETTER_TOPIC.name, "dlq.g")]);
+    let mut source = BatchBuilder::new(4_711, Codec::None);
+    let headers = std::iter::once((&b"secret"[..], None));
+    source.append(4_711, &RecordFields { key: Some(b"secret"), value: Some(b"secret"), headers });
+    let jobs = [DeadJob { offset: 0, count: 1, cause: Cause::Rejected }];
+    let (_, batch, _) = fixture.envelope().unwrap().compose(&jobs, &[source.build().unwrap()], 77).batch.unwrap();
+    let text = String::from_utf8_lossy(&batch);
+    assert!(text.contains("timestamp\u{8}4711") && !text.contains("secret"), "{text}");
 }
 
 #[test]

@@ -1,0 +1,35 @@
+//! `millrace queue purge` and `millrace queue retry`.
+
+use millrace_services::queues::{Purged, Queue, Retried};
+use serde_json::json;
+
+use crate::CliResult;
+use crate::admin::AdminFlags;
+use crate::connect::{print, quietly, run_to_end};
+use crate::error::CliError;
+use crate::password::confirm;
+
+pub(super) fn purge(flags: &AdminFlags, path: &str, is_confirmed: bool) -> CliResult {
+    if !is_confirmed {
+        let Queue { id, jobs, .. } = flags.ask("GET", path, None)?;
+        let known = jobs.delayed + jobs.running + jobs.retrying + jobs.awaiting_dead_letter;
+        let count = jobs.waiting.map_or_else(|| "all".to_owned(), |waiting| (waiting + known).to_string());
+        let mut answer = Ok(());
+        // A closed terminal must not pass for a yes, so the answer does not go through the runtime's result.
+        run_to_end(async {
+            answer = confirm(format!("Remove {count} unfinished job(s) of queue {id}?")).await;
+            Ok(())
+        })?;
+        answer?;
+    }
+    let done: Purged = flags.ask("POST", &format!("{path}/purge"), None)?;
+    quietly(print(flags.json, &json!(done), || match done.remaining {
+        0 => format!("purged {} job(s)", done.purged),
+        left => format!("purged {} job(s); {left} are newer, run, or wait for an open transaction", done.purged),
+    }))
+}
+
+pub(super) fn retry(flags: &AdminFlags, path: &str) -> Result<(), CliError> {
+    let done: Retried = flags.ask("POST", &format!("{path}/retry"), None)?;
+    print(flags.json, &json!(done), || format!("ended the back-off of {} job(s)", done.retried))
+}

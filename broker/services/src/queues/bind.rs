@@ -1,0 +1,88 @@
+//! Names queues in the key `queue.names` of their topics, also those that `queue create` has not set up.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use millrace_cluster::calls::coordinator_partition;
+use millrace_metadata::config::{QUEUE_GUARD_ENABLE, QUEUE_NAMES, escape_queue_name, protects_jobs};
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{
+    CONSUMER_OFFSETS, Command, CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange,
+    SetConfigs, Topic,
+};
+use millrace_node::dead_letters::may_bind;
+use millrace_types::TopicPartition;
+
+use super::describe::counts;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// The time between two looks at a queue without a topic.
+const PAUSE: Duration = Duration::from_secs(2);
+/// A queue that has a topic rarely gets another, so only one of this many rounds looks at it.
+const ROUNDS: usize = 15;
+
+/// Whether `topic` names the group `id`.
+pub(super) fn is_bound(topic: &Topic, id: &str) -> bool {
+    topic.settings.queues.iter().any(|name| **name == *id)
+}
+
+/// Appends `id` to the queues of `topic`, or subtracts it. This checks no permission.
+pub(super) async fn edit(
+    caller: &Caller,
+    topic: &str,
+    id: &str,
+    kind: ConfigOperationKind,
+) -> Result<(), ServiceError> {
+    let operation =
+        ConfigOperation::Incremental(vec![(QUEUE_NAMES.name.to_owned(), kind, Some(escape_queue_name(id)))]);
+    let resources = vec![ResourceChange { resource: ConfigResource::Topic(topic.to_owned()), operation }];
+    let outcome = match caller.host.submit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await {
+        CommandResult::SetConfigs(all) => all.into_iter().try_for_each(|(_, outcome)| outcome),
+        CommandResult::Failed(error) => Err(error),
+        _ => Ok(()),
+    };
+    outcome.map_err(ServiceError::of_membership)?;
+    caller.changed(format!("changed settings of topic {topic} for queue {id}: {QUEUE_NAMES}"));
+    Ok(())
+}
+
+/// Binds the topics of the queues that this broker coordinates.
+pub(crate) async fn run(broker: Caller) {
+    for round in (0..ROUNDS).cycle() {
+        broker.host.sleep(PAUSE).await;
+        for id in coordinated(&broker, round == 0) {
+            let read = counts(&broker, &id).await.ok().flatten().unwrap_or_default();
+            let (read, image) =
+                (BTreeSet::from_iter(read.iter().map(|it| it.partition.topic)), broker.node.directory.image());
+            for topic in read.into_iter().filter_map(|topic| image.topic_by_id(topic)) {
+                let is_exempt = topic.is_mirror()
+                    || image.defaults().is_of_cluster(&topic.name)
+                    || QUEUE_GUARD_ENABLE.set_in(&topic.overrides) == Some(false);
+                if !is_exempt && !is_bound(topic, &id) && image.is_queue(&id) && may_bind(&image, &id, &topic.name) {
+                    let _a_later_round_repeats_it = edit(&broker, &topic.name, &id, ConfigOperationKind::Append).await;
+                }
+            }
+        }
+    }
+}
+
+fn coordinated(broker: &Caller, with_bound: bool) -> Vec<String> {
+    let image = broker.node.directory.image();
+    let Some(groups) = image.topic(CONSUMER_OFFSETS).filter(|_| image.membership().supports(Feature::SlowJobs)) else {
+        return Vec::new();
+    };
+    let is_here = |id: &str| {
+        let partition = coordinator_partition(id, groups.partition_count());
+        let leader = partition.and_then(|at| broker.node.directory.leader(&TopicPartition::new(groups.id, at)));
+        leader.is_some_and(|it| it.broker == broker.me())
+    };
+    let queues = image.group_configs().iter().filter(|(id, own)| protects_jobs(own) && is_here(id));
+    let mut ids: Vec<_> = queues.map(|(id, _)| id.clone()).collect();
+    if !with_bound && !ids.is_empty() {
+        let names = image.unsorted_topics().flat_map(|topic| &topic.settings.queues);
+        let bound: BTreeSet<&str> = names.map(|name| &**name).collect();
+        ids.retain(|id| !bound.contains(id.as_str()));
+    }
+    ids
+}

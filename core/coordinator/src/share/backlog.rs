@@ -1,0 +1,97 @@
+//! Tells a partition's leader which records a queue still needs (queues Q16).
+
+use bytes::Bytes;
+use millrace_types::Offset;
+
+use super::delayed::{KEY_BYTES, PAGE, PAGE_BYTES};
+use super::record::{read_epochs, read_nonces, write_epochs, write_nonces};
+use super::{Env, ShareGroups};
+use crate::record::FormatError;
+use crate::record::flexible::{decode, encode, read_partition, write_partition};
+use crate::request::share::{BacklogQuery, Job};
+use crate::response::share::Backlog;
+
+/// The query travels like a [`ShareCall`](crate::ShareCall), and none of those has this kind.
+const KIND: i8 = 20;
+
+impl ShareGroups {
+    /// Returns the backlog that the group will have once it follows the caller's log, so the answer needs no worker.
+    pub(crate) fn backlog(&self, id: &str, query: &BacklogQuery, env: &Env<'_>) -> Backlog {
+        let charges = self.groups.get(id).and_then(|group| group.charges.as_ref());
+        let owner = env.config.pools.owner(env.catalog.group_owner(id), charges);
+        let delay_room = i64::try_from(env.config.pools.delayed.account(&owner).room()).unwrap_or(i64::MAX);
+        let at = query.partition;
+        let found = self.groups.get(id).and_then(|group| Some((group, group.partitions.get(&at)?)));
+        let Some((group, delivery)) = found else { return Backlog { delay_room, ..Backlog::default() } };
+        let (known, offset) = (&delivery.leader, group.offset(Some(at.topic), at.partition));
+        let end = if (known.epoch, known.process) == (query.leader_epoch, Some(query.process)) {
+            Offset::MAX
+        } else {
+            known.common_end(query.leader_epoch, &query.epochs, &query.nonces)
+        };
+        let (start, next) = (offset.start.min(end), delivery.next.min(end));
+        Backlog { start, next, between: (delivery.next - offset.finished).min(next - start), delay_room }
+    }
+}
+
+impl BacklogQuery {
+    /// Encodes the query for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| {
+            writer.int8(KIND);
+            write_partition(writer, self.partition);
+            writer.int32(self.leader_epoch);
+            writer.int64(self.process.cast_signed());
+            write_epochs(writer, &self.epochs);
+            write_nonces(writer, &self.nonces);
+        })
+    }
+
+    /// Decodes a query.
+    ///
+    /// # Errors
+    /// When the bytes are something else.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "BacklogQuery", |reader| match reader.int8("kind")? {
+            KIND => Ok(Self {
+                partition: read_partition(reader)?,
+                leader_epoch: reader.int32("leaderEpoch")?,
+                process: reader.int64("process")?.cast_unsigned(),
+                epochs: read_epochs(reader)?,
+                nonces: read_nonces(reader)?,
+            }),
+            kind => Err(FormatError::UnknownVersion { schema: "BacklogQuery", version: kind.into() }),
+        })
+    }
+}
+
+impl Backlog {
+    /// The most memory that so many delayed `jobs` take if they lie within so many `offsets`.
+    #[must_use]
+    pub fn delay_bytes(jobs: i64, offsets: i64, is_ordered: bool) -> i64 {
+        let each = size_of::<Job>() + usize::from(is_ordered) * KEY_BYTES;
+        jobs * each as i64 + jobs.min(offsets.max(jobs) / PAGE + 1) * PAGE_BYTES as i64
+    }
+
+    /// Encodes the answer for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| {
+            for number in [self.start, self.next, self.between, self.delay_room] {
+                writer.int64(number);
+            }
+        })
+    }
+
+    /// Decodes an answer.
+    ///
+    /// # Errors
+    /// When the bytes are something else.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "Backlog", |reader| {
+            let (start, next) = (reader.int64("start")?, reader.int64("next")?);
+            Ok(Self { start, next, between: reader.int64("between")?, delay_room: reader.int64("delayRoom")? })
+        })
+    }
+}

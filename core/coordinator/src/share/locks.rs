@@ -1,0 +1,278 @@
+//! The locks of a queue, which live while their workers do.
+//!
+//! A heartbeat touches no lock. When a lock's time ends, the coordinator looks at its worker's last heartbeat.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Offset};
+
+use super::ShareGroup;
+use super::delivery::{Delivery, Lock, Offsets, RecordRun, Response};
+use super::queue::Rules;
+use crate::request::share::{AckType, Acknowledgement, LeaseCall};
+
+/// The most ranges of each list of [`EndedLocks`].
+const MAX_ENDED: usize = 1_024;
+/// How long expired locks are reported after the last one.
+const EXPIRY_MEMORY: Duration = Duration::from_secs(600);
+/// A worker that asks only for other partitions for this long cannot reach the leader of its job.
+const OUT_OF_REACH: Duration = Duration::from_secs(30);
+/// The silence that a pause of a live worker may cause, however short the locks are.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Clients close no connection as idle before this time.
+const IDLE_AFTER: Duration = Duration::from_secs(15);
+
+/// The part of a lock that only queues use. It is not stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Custody {
+    /// The time of the delivery.
+    pub(super) since: Instant,
+    /// How many jobs the worker had acknowledged by then; `None` if another coordinator gave the lock.
+    pub(super) done: Option<i64>,
+    /// Whether the worker had a free handler for the job, which therefore lies in no buffer.
+    pub(super) has_handler: bool,
+    /// Whether the worker has left the group during the job, so that only its connection shows that it lives.
+    has_left: bool,
+    /// The worker's last fetch from the partition.
+    seen: Instant,
+    session: Session,
+}
+
+/// The state of the share session in which a lock was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Session {
+    #[default]
+    Open,
+    /// Its connection ended at this time. The worker is dead, or has closed an idle connection.
+    Cut(Instant),
+    /// The worker has gone on with another one. Clients drop their acknowledgements then.
+    Replaced,
+}
+
+/// The recent ends of a partition's locks. They are not stored.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct EndedLocks {
+    /// Jobs that a worker has lost, and that nobody has got since.
+    pub(super) lapsed: VecDeque<(Offsets, Lock)>,
+    /// Jobs of which one delivery was not counted, because their worker closed.
+    spared: VecDeque<Offsets>,
+    /// The number of expired locks, and the time of the last one.
+    expired: (i64, Instant),
+}
+
+fn remember<T>(list: &mut VecDeque<T>, entry: T) {
+    if list.len() >= MAX_ENDED {
+        list.pop_front();
+    }
+    list.push_back(entry);
+}
+
+fn common(one: &Offsets, other: &Offsets) -> Option<Offsets> {
+    Some(*one.start().max(other.start())..=*one.end().min(other.end())).filter(|both| !both.is_empty())
+}
+
+impl Custody {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { since: now, seen: now, ..Self::default() }
+    }
+
+    /// Whether the job counts towards its worker's allowance. It does not if no acknowledgement can be expected.
+    pub(super) fn occupies_worker(&self, now: Instant) -> bool {
+        self.session != Session::Replaced && now.since(self.seen) < OUT_OF_REACH
+    }
+
+    /// Whether a heartbeat at the time `beat` shows that the job is still in good hands (queues Q11).
+    #[mutation(ProlongForgottenLock => true)]
+    fn is_confirmed_by(&self, beat: Instant) -> bool {
+        match self.session {
+            Session::Open => true,
+            Session::Cut(at) => beat > at,
+            Session::Replaced => false,
+        }
+    }
+}
+
+impl Lock {
+    fn connection(&self) -> Option<u64> {
+        self.response.map(|response| response.connection)
+    }
+
+    /// Gives the lock its full time again. In a queue, it also moves to the session of `caller`.
+    pub(super) fn renewed(mut self, caller: &Self, rules: &Rules) -> Self {
+        if rules.settings.is_queue && self.connection() != caller.connection() {
+            // No response has this number, so the job never counts as unsent.
+            self.response = caller.connection().map(|connection| Response { connection, number: u64::MAX });
+        }
+        (self.until, self.custody.session) = (caller.until, Session::Open);
+        self
+    }
+
+    /// The end of the lock if its worker's last heartbeat came at the time `beat` (queues Q10).
+    #[mutation(ExpireLiveLock => self.until)]
+    pub(super) fn prolonged_end(&self, beat: Option<Instant>, rules: &Rules) -> Instant {
+        let connected = (self.custody.has_left && self.response.is_some()).then_some(rules.now.instant);
+        let Some(beat) = beat.or(connected).filter(|at| self.custody.is_confirmed_by(*at)) else { return self.until };
+        let silence = rules.settings.lock_duration.max(rules.grace()).max(LONGEST_PAUSE);
+        beat.after(silence).min(self.custody.since.after(rules.settings.max_lock_duration))
+    }
+}
+
+impl Rules {
+    /// The time within which a live worker sends a heartbeat.
+    fn grace(&self) -> Duration {
+        self.settings.heartbeat_interval.saturating_mul(3)
+    }
+}
+
+impl EndedLocks {
+    pub(super) fn bytes(&self) -> usize {
+        self.lapsed.capacity() * (size_of::<(Offsets, Lock)>() + 72) + self.spared.capacity() * size_of::<Offsets>()
+    }
+
+    pub(super) fn expired(&self, now: Instant) -> i64 {
+        if now.since(self.expired.1) < EXPIRY_MEMORY { self.expired.0 } else { 0 }
+    }
+
+    /// Ends the claims of previous workers to the jobs at `offsets` (queues Q12).
+    #[mutation(AcceptContestedJob)]
+    pub(super) fn contest(&mut self, offsets: &Offsets) {
+        if self.lapsed.iter().all(|(span, _)| common(span, offsets).is_none()) {
+            return;
+        }
+        let sides = [0..=offsets.start() - 1, offsets.end().saturating_add(1)..=Offset::MAX];
+        for (span, lock) in std::mem::take(&mut self.lapsed) {
+            for rest in sides.iter().filter_map(|side| common(&span, side)) {
+                remember(&mut self.lapsed, (rest, lock.clone()));
+            }
+        }
+    }
+}
+
+impl ShareGroup {
+    /// Lets the long jobs of a leaving `member` live with their connection. Clients leave after `max.poll.interval.ms`,
+    /// and still acknowledge afterwards.
+    pub(super) fn note_leave(&mut self, member: &str, rules: &Rules) {
+        for lock in self.partitions.values_mut().flat_map(Delivery::locks_mut).filter(|lock| &*lock.owner == member) {
+            let is_long = rules.now.instant.since(lock.custody.since) >= rules.grace();
+            lock.custody.has_left = is_long && lock.custody.session == Session::Open;
+        }
+    }
+
+    /// Ends that for the locks whose session `is_over`, also in partitions that the session has dropped.
+    pub(super) fn note_end(&mut self, is_over: impl Fn(&Lock) -> bool) {
+        for lock in self.partitions.values_mut().flat_map(Delivery::locks_mut).filter(|lock| is_over(lock)) {
+            lock.custody.has_left = false;
+        }
+    }
+}
+
+impl Delivery {
+    pub(super) fn locks_mut(&mut self) -> impl Iterator<Item = &mut Lock> {
+        self.runs.iter_mut().filter_map(|run| run.lock.as_mut())
+    }
+
+    /// Prolongs the locks whose time has ended, given the last heartbeat of each worker, and counts the others.
+    pub(super) fn prolong(&mut self, rules: &Rules, last_beat: impl Fn(&str) -> Option<Instant>) {
+        let now = rules.now.instant;
+        for lock in self.locks_mut().filter(|lock| lock.until <= now && rules.settings.may_renew) {
+            lock.until = lock.prolonged_end(last_beat(&lock.owner), rules);
+        }
+        let has_expired = |lock: &Lock| lock.until <= now && lock.response.is_some();
+        let expired = self.count(|run| run.lock.as_ref().is_some_and(has_expired));
+        if expired > 0 {
+            self.queue.ended.expired = (self.queue.ended.expired(now) + expired, now);
+        }
+    }
+
+    /// Prepares the release of the locks that are over. Those of a previous leader may be unsent, and do not count.
+    pub(super) fn lapse(&mut self, is_over: impl Fn(&Lock) -> bool) {
+        for run in &self.runs {
+            if let Some(lock) = run.lock.as_ref().filter(|lock| is_over(lock)) {
+                remember(&mut self.queue.ended.lapsed, (run.first..=run.last, lock.clone()));
+            }
+        }
+        self.take_back(|lock| lock.response.is_none() && is_over(lock), |_| None);
+    }
+
+    /// Finishes the jobs that `member` accepts after its lock has ended (queues Q12).
+    #[mutation(RefuseLateAcceptance)]
+    pub(super) fn accept_late(&mut self, member: &str, all: &[Acknowledgement]) {
+        let (start, mut spans) = (self.start(), Vec::new());
+        self.queue.ended.lapsed.retain(|(span, _)| *span.end() >= start);
+        for (span, _) in self.queue.ended.lapsed.iter().filter(|(_, lock)| &*lock.owner == member) {
+            let near = all.iter().skip(all.partition_point(|one| one.offsets.end() < span.start()));
+            let parts = near.map_while(|one| Some((common(span, &one.offsets)?, one.ack)));
+            spans.extend(parts.filter(|(_, ack)| *ack == AckType::Finish).map(|(part, _)| part));
+        }
+        spans.sort_by_key(|span: &Offsets| *span.start());
+        self.edit(&spans, |_, _| None);
+        self.finish_parked(&spans, |_| true);
+    }
+
+    /// Notes a fetch of `caller`, which shows in which session the worker is.
+    pub(super) fn note_fetch(&mut self, caller: &Lock, rules: &Rules) {
+        if LeaseCall::is_holder(&caller.owner) {
+            return self.note_take(&caller.owner, rules.now.instant);
+        }
+        let (now, mut has_changed) = (rules.now.instant, false);
+        for lock in self.locks_mut().filter(|lock| lock.owner == caller.owner) {
+            if lock.connection() == caller.connection() {
+                (lock.custody.seen, lock.custody.session) = (now, Session::Open);
+            } else if lock.custody.session != Session::Replaced {
+                (lock.custody.session, has_changed) = (Session::Replaced, true);
+                if rules.awaits_lost_workers() {
+                    lock.until = caller.until;
+                } else if lock.response.is_none() {
+                    lock.until = lock.until.min(now.after(rules.grace()));
+                }
+            }
+        }
+        self.has_changed |= has_changed;
+    }
+
+    /// Ends the locks of a lost connection soon, unless their worker sends another heartbeat.
+    pub(super) fn note_cut(&mut self, rules: &Rules, is_cut: impl Fn(&Lock) -> bool) {
+        let (now, mut has_changed) = (rules.now.instant, false);
+        for lock in self.locks_mut().filter(|lock| is_cut(lock) && lock.custody.session != Session::Replaced) {
+            (lock.custody.session, has_changed) = (Session::Cut(now), true);
+            let pause = if now.since(lock.custody.seen) < IDLE_AFTER { Duration::ZERO } else { LONGEST_PAUSE };
+            // The previous end may come before the next heartbeat.
+            lock.until = now.after(rules.grace().max(pause));
+        }
+        self.has_changed |= has_changed;
+    }
+
+    /// Takes back the jobs that a closing worker has probably fetched ahead, and does not count their delivery. That
+    /// covers neither a worker's first job nor a job's second time, so a job that ends its workers still dies.
+    pub(super) fn spare(&mut self, caller: &Lock, all: &[Acknowledgement], rules: &Rules) {
+        let before = std::mem::take(&mut self.queue.ended.spared);
+        let mut spared = before.clone();
+        let is_ahead = |lock: &Lock| {
+            (&lock.owner, lock.connection()) == (&caller.owner, caller.connection()) && lock.custody.done > Some(0)
+        };
+        // Some clients release their buffer, which looks like a failure. So those jobs keep their back-off.
+        let mut spans = Vec::new();
+        let mut from = 0;
+        for one in all {
+            spans.push((from..=one.offsets.start() - 1, false));
+            spans.extend((one.ack == AckType::Release).then(|| (one.offsets.clone(), true)));
+            from = one.offsets.end().saturating_add(1);
+        }
+        spans.push((from..=Offset::MAX, false));
+        let (spans, pauses): (Vec<Offsets>, Vec<bool>) = spans.into_iter().filter(|(span, _)| !span.is_empty()).unzip();
+        self.edit(&spans, |run, at| {
+            let offsets = run.first..=run.last;
+            if !run.lock.as_ref().is_some_and(is_ahead) || before.iter().any(|it| common(it, &offsets).is_some()) {
+                return Some(run);
+            }
+            remember(&mut spared, offsets);
+            let hold = rules.backoff(run.count).filter(|_| pauses.get(at) == Some(&true));
+            Some(RecordRun { count: (run.count - 1).max(0), lock: None, hold, ..run })
+        });
+        let start = self.start();
+        spared.retain(|span| *span.end() >= start);
+        self.queue.ended.spared = spared;
+    }
+}

@@ -1,0 +1,129 @@
+//! The delayed jobs for which a queue has no memory. They must not stop the jobs behind them.
+//!
+//! Each takes one bit, and its page has the earliest due time. At that time the leader reads the page again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_types::{Offset, Timestamp};
+
+use super::delayed::{PAGE, bit};
+use super::delivery::{Delivery, Offsets};
+use super::queue::{Rules, covers};
+use crate::request::share::{Job, Offer, QueueOffer};
+
+/// The memory of a page.
+const PAGE_BYTES: usize = 80;
+
+/// Invariant: each page has a job, and is in `by_due`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Surplus {
+    /// The bits of each page's jobs, and a time before which none of them is due.
+    pages: BTreeMap<i64, (u64, Timestamp)>,
+    by_due: BTreeSet<(Timestamp, i64)>,
+    len: usize,
+    /// The page that is being read: its number, the bits of the unread jobs, and the earliest time of the others.
+    reading: Option<(i64, u64, Timestamp)>,
+}
+
+fn offsets_of(number: i64, bits: u64) -> impl Iterator<Item = Offset> {
+    (0..PAGE).filter(move |index| bits & bit(*index) != 0).map(move |index| number * PAGE + index)
+}
+
+impl Surplus {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.pages.len() * PAGE_BYTES
+    }
+
+    pub(super) fn first(&self) -> Option<Offset> {
+        self.pages.first_key_value().and_then(|(number, (bits, _))| offsets_of(*number, *bits).next())
+    }
+
+    pub(super) fn page(&self, number: i64) -> (u64, Timestamp) {
+        self.pages.get(&number).copied().unwrap_or((0, Timestamp::MAX))
+    }
+
+    pub(super) fn pages(&self) -> impl Iterator<Item = (i64, (u64, Timestamp))> {
+        self.pages.iter().map(|(number, page)| (*number, *page))
+    }
+
+    /// Replaces a page, whose reading then begins again.
+    pub(super) fn set(&mut self, number: i64, bits: u64, due: Timestamp) {
+        self.reading.take_if(|reading| reading.0 == number);
+        if let Some((bits, due)) = self.pages.remove(&number) {
+            self.by_due.remove(&(due, number));
+            self.len -= bits.count_ones() as usize;
+        }
+        if bits != 0 {
+            self.pages.insert(number, (bits, due));
+            self.by_due.insert((due, number));
+            self.len += bits.count_ones() as usize;
+        }
+    }
+
+    /// Removes the jobs at `offsets`, and returns their pages.
+    pub(super) fn remove(&mut self, offsets: &Offsets) -> Vec<i64> {
+        let from = self.pages.range(offsets.start() / PAGE..).map(|(number, _)| *number);
+        let numbers: Vec<i64> = from.take_while(|number| *number <= offsets.end() / PAGE).collect();
+        for number in &numbers {
+            let (bits, due) = self.page(*number);
+            self.set(*number, offsets_of(*number, bits).filter(|at| !offsets.contains(at)).map(bit).sum(), due);
+        }
+        numbers
+    }
+
+    /// The time at which the next page is to be read; `None` during a reading.
+    pub(super) fn next_due(&self) -> Option<Timestamp> {
+        self.by_due.first().filter(|_| self.reading.is_none()).map(|(due, _)| *due)
+    }
+
+    /// Begins to read a page if one is due, and returns whether it did.
+    pub(super) fn begin_reading(&mut self, now: Timestamp) -> bool {
+        let first = self.by_due.first().filter(|(due, _)| *due <= now && self.reading.is_none());
+        let Some(&(_, number)) = first else { return false };
+        self.reading = Some((number, self.page(number).0, Timestamp::MAX));
+        true
+    }
+}
+
+impl Delivery {
+    pub(super) fn add_surplus(&mut self, job: Job) {
+        let (parked, number) = (&mut self.queue.parked, job.offset / PAGE);
+        let (bits, due) = parked.surplus.page(number);
+        parked.surplus.set(number, bits | bit(job.offset), due.min(job.due));
+        parked.moved.insert(number);
+    }
+
+    /// The jobs whose due times the leader is to read again.
+    pub(super) fn wanted_surplus(&self, rules: &Rules) -> impl Iterator<Item = Offset> + use<> {
+        let reading = self.queue.parked.surplus.reading.filter(|_| self.knows_keys() && self.room(rules) > 0);
+        reading.into_iter().flat_map(|(number, unread, _)| offsets_of(number, unread))
+    }
+
+    /// Brings those of them into flight that `offer` shows to be due.
+    pub(super) fn read_surplus(&mut self, offer: &Offer, planned: &QueueOffer, rules: &Rules) {
+        let Some((number, mut unread, mut earliest)) = self.queue.parked.surplus.reading else { return };
+        let ((mut bits, due), mut runs) = (self.queue.parked.surplus.page(number), Vec::new());
+        let (before, room) = (unread, usize::try_from(self.room(rules)).unwrap_or(0));
+        let is_read = |at: &Offset| *at >= planned.inspected_from && offer.read_end(*at) > *at;
+        for job in self.wanted_surplus(rules).filter(is_read).take(room).map(|offset| planned.job(offset)) {
+            unread &= !bit(job.offset);
+            if job.due > rules.now.wall {
+                earliest = earliest.min(job.due);
+            } else {
+                bits &= !bit(job.offset);
+                runs.extend(covers(&offer.batches, job.offset).then(|| self.enter(job)));
+            }
+        }
+        if unread != before {
+            let parked = &mut self.queue.parked;
+            parked.surplus.set(number, bits, if unread == 0 { earliest } else { due });
+            parked.surplus.reading = (unread != 0).then_some((number, unread, earliest));
+            parked.moved.insert(number);
+            self.insert(runs);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Tests of the jobs that wait outside of flight, and of the operator's calls.
+
+use std::time::Duration;
+
+use super::queues::Queue;
+use super::stage::{ACCEPT, PARTITION, RELEASE};
+use crate::mutation::{Mutation, assert_noticed};
+use crate::*;
+
+impl Queue {
+    pub(super) fn command(&mut self, call: &ShareCall) {
+        self.stage.share(ShareRequest::Call("g".into(), ShareCall::decode(&call.encode()).unwrap()));
+    }
+}
+
+#[test]
+fn failing_jobs_hold_up_no_healthy_one() {
+    let mut queue = Queue::paced(vec![(0, 0); 100_000], |_| {});
+    queue.stage.config.pools.delayed.sized(4 << 20);
+    while !queue.round(RELEASE, |_| 0).is_empty() {}
+    queue.stage.restart();
+    assert_eq!(queue.counts().retrying, 100_000);
+    assert!(queue.stage.shard.queue_stats().delayed_bytes < 4 << 20);
+    queue.pass(1_000);
+    queue.jobs.push(Job { offset: 100_000, due: 0, key: 0 });
+    queue.stage.log.clear();
+    assert!((0..4).any(|_| queue.round(RELEASE, |_| 0).contains(&100_000)));
+    assert!(queue.stage.log.iter().map(Record::size).sum::<usize>() < 100_000);
+}
+
+#[test]
+fn retries_and_new_jobs_take_turns() {
+    let mut queue = Queue::paced([(0, 0); 200], |_| {});
+    assert_eq!((0..3).map(|_| queue.round(RELEASE, |_| 0).len()).sum::<usize>(), 73);
+    queue.stage.restart();
+    queue.pass(1_000);
+    let retries = (0..30).flat_map(|_| queue.round(ACCEPT, |_| 1_000)).filter(|offset| *offset < 73).count();
+    assert!((10..=21).contains(&retries), "{retries}");
+}
+
+#[test]
+fn a_key_with_a_backlog_holds_up_no_other() {
+    for ack in [RELEASE, AckType::Reject] {
+        let jobs = [(1, 0); 500].into_iter().chain([(2, 0)]);
+        let mut queue = Queue::paced(jobs, |it| (it.is_ordered, it.max_locks) = (true, 100));
+        assert_eq!([queue.round(ack, |_| 0), queue.round(ACCEPT, |_| 0)], [[0], [500]]);
+        queue.stage.restart();
+        assert_eq!((queue.fetch("a", 500), queue.counts().blocked), (vec![], 499));
+        queue.pass(1_000);
+        let first = queue.post(Ok(())).len() as i64;
+        (first..70).for_each(|offset| assert_eq!(queue.round(ACCEPT, |_| 0), [offset]));
+    }
+}
+
+#[test]
+fn jobs_behind_a_reminder_count_as_blocked() {
+    let mut queue = Queue::paced([(1, 9_000), (1, 0), (1, 0), (1, 10_000)], |it| it.is_ordered = true);
+    for _ in 0..2 {
+        assert_eq!((queue.fetch("a", 500), queue.counts().delayed, queue.counts().blocked), (vec![], 2, 2));
+        assert_eq!(queue.counts().first_due, Some(1));
+        queue.stage.restart();
+    }
+}
+
+#[test]
+fn delayed_jobs_without_memory_hold_up_no_other_and_come_on_time() {
+    let delays = [9_000; 600].into_iter().chain([900, 9_000, 500, 0]);
+    let mut queue = Queue::paced(delays.map(|delay| (0, delay)), |_| {});
+    queue.stage.config.pools.delayed.sized(0);
+    for (pause, jobs) in [(0, vec![603]), (499, vec![]), (1, vec![602]), (399, vec![]), (1, vec![600])] {
+        queue.pass(pause);
+        assert_eq!(queue.round(ACCEPT, |_| 0), jobs);
+        queue.stage.restart();
+    }
+    assert_eq!((queue.counts().delayed, queue.counts().room), (601, DelayCapacity::Scarce));
+}
+
+#[test]
+fn a_back_off_ends_by_command_or_by_a_lower_setting() {
+    let mut queue = Queue::paced([(0, 0)], |it| it.backoff = Duration::from_secs(3_600));
+    assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+    queue.command(&ShareCall::RetryNow);
+    assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+    queue.stage.config.share.backoff = Duration::from_millis(10);
+    queue.stage.restart();
+    queue.pass(20);
+    assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+}
+
+#[test]
+fn purged_jobs_stay_away_also_behind_a_new_leader_and_deleted_ones_count_as_lost() {
+    let mut queue = Queue::paced([(1, 0), (1, 0), (2, 500)], |it| it.is_ordered = true);
+    assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+    queue.stage.epochs.push((2, 3));
+    queue.jobs.extend((3..9).map(|offset| Job { offset, due: 0, key: 1 }));
+    queue.command(&ShareCall::Purge { ends: [(PARTITION, 5)].into(), epochs: [(PARTITION, 2)].into() });
+    queue.stage.restart();
+    queue.pass(1_000);
+    assert_eq!((queue.round(RELEASE, |_| 0), queue.counts().start), (vec![5], 5));
+    queue.log_start = 8;
+    assert_eq!(queue.fetch("a", 500), [8]);
+    queue.stage.restart();
+    assert_eq!(queue.counts().lost, 3);
+}
+
+#[test]
+fn broken_rules_for_waiting_jobs_are_noticed() {
+    assert_noticed(
+        "broken_rules_for_waiting_jobs_are_noticed",
+        &[
+            (Mutation::KeepWaitingInFlight, a_key_with_a_backlog_holds_up_no_other),
+            (Mutation::RetriesGoFirst, retries_and_new_jobs_take_turns),
+        ],
+    );
+}

@@ -1,0 +1,105 @@
+//! Gives share groups their deliveries at the source, once it has the records and the start offsets (rule E18).
+
+use millrace_ask::deliveries::resume;
+use millrace_client::core::raw::Target;
+use millrace_coordinator::Deliveries;
+use millrace_types::Offset;
+use millrace_types::acl::Operation;
+
+use super::check::noted;
+use crate::error::{Error, Result};
+use crate::job::context::Partition;
+use crate::job::reader::Reader;
+use crate::job::side::Side;
+use crate::readiness::{CheckResults, Condition};
+use crate::source::{self, End, Group, ask};
+
+fn state(group: &Group, partition: Partition<'_>) -> Option<Deliveries> {
+    let committed = group.offsets.get(&(partition.topic.name.to_string(), partition.number));
+    Deliveries::decode(committed.filter(|_| group.is_share)?.metadata.as_bytes())
+}
+
+/// Carries the deliveries of our `groups` in the partitions with these `cuts`, and names all that stays behind.
+pub(super) async fn carry(
+    [ours, theirs]: &[Side<'_>; 2],
+    topics: &[&str],
+    cuts: &[(Partition<'_>, Offset)],
+    groups: &[Group],
+    checks: &mut CheckResults<'_>,
+) -> Result<()> {
+    let shares: Vec<&Group> = groups.iter().filter(|group| group.is_share && !group.offsets.is_empty()).collect();
+    if shares.is_empty() {
+        return Ok(());
+    }
+    let there = theirs.groups(topics).await?;
+    for &(partition, cut) in cuts {
+        for group in &shares {
+            let Some(own) = state(group, partition).filter(|own| !own.is_plain()) else { continue };
+            let id = group.id.as_str();
+            let lack = |cause: &str| [format!("{id} has only its start offset in {partition}, since {cause}")];
+            let Some(old) = there.iter().find(|other| other.id == id).and_then(|other| state(other, partition)) else {
+                checks.add(Condition::Deliveries, lack("the source takes no more"));
+                continue;
+            };
+            let Some(new) = translate(ours, partition, cut, own).await? else {
+                checks.add(Condition::Deliveries, lack("the clusters have other records above the cut"));
+                continue;
+            };
+            // After an earlier run, the group may have worked on at the source.
+            if noted(partition).is_some() && !old.is_plain() && old.finished() >= new.finished() {
+                continue;
+            }
+            let request = resume(id, &partition.topic.name, partition.number, new.start(), new.encode());
+            let sent = theirs.retry(async || {
+                let to = Target::Coordinator(id.into());
+                let response = ask!(theirs.brokers, to, AlterShareGroupOffsets, request.clone())?;
+                source::check("AlterShareGroupOffsets", response.error_code, Operation::Read, id)
+            });
+            checks.fail(Condition::Deliveries, sent.await.err());
+        }
+    }
+    Ok(())
+}
+
+/// Moves `state` to the source's offsets, which lack our markers and aborted records above the cut.
+async fn translate(
+    ours: &Side<'_>,
+    partition: Partition<'_>,
+    cut: Offset,
+    state: Deliveries,
+) -> Result<Option<Deliveries>> {
+    let image = ours.job.here.image();
+    let topic = image.topic(&partition.topic.name);
+    let note = topic.and_then(|topic| noted(Partition { topic, number: partition.number }));
+    let note = note.ok_or_else(|| Error::refused(format!("{partition} was deleted")))?;
+    // Our offset and the source's at the beginning of each stretch without holes, and at the end.
+    let (mut steps, mut expected, mut next) = (vec![(cut, cut)], cut, cut);
+    let visited = Reader::new(ours, partition, cut..note.upto, End::Stable).visit(|offset, _| {
+        steps.extend((offset != expected).then_some((offset, next)));
+        (expected, next) = (offset + 1, next + 1);
+    });
+    visited.await?;
+    if next != note.source_end {
+        return Ok(None);
+    }
+    steps.push((note.upto, note.source_end));
+    Ok(Some(state.moved(|offset| at_source(&steps, offset))))
+}
+
+fn at_source(steps: &[(Offset, Offset)], offset: Offset) -> Offset {
+    let (before, after) = steps.split_at(steps.partition_point(|(ours, _)| *ours <= offset));
+    let Some(&(ours, theirs)) = before.last() else { return offset };
+    after.first().map_or(theirs, |&(_, limit)| limit.min(theirs + offset - ours))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holes_above_the_cut_take_no_offsets_at_the_source() {
+        let steps = [(10, 10), (15, 12), (18, 14)];
+        let found = [3, 10, 11, 12, 14, 15, 16, 17, 18, 30].map(|offset| at_source(&steps, offset));
+        assert_eq!(found, [3, 10, 11, 12, 12, 12, 13, 14, 14, 14]);
+    }
+}

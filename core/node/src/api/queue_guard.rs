@@ -1,0 +1,258 @@
+//! Refuses the parts of a request that would harm jobs which exist (queues Q15).
+//!
+//! The coordinators tell where their queues stand, and then the leaders tell where the logs end. In this order, a job
+//! that was sent before the request is never overlooked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::{JobCounts, Refusal, ShareCall};
+use millrace_metadata::config::{QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHARE_GUARD_ENABLE};
+use millrace_metadata::stakes::{self, Jobs, Place, Stake};
+use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, ConfigResource, Image, ItemError, TopicRef};
+use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
+
+use super::access::Resource;
+use super::{Context, Step, gather};
+use crate::call::{Answer, Call};
+use crate::wire::WireError;
+
+/// How long the coordinators have to answer, and then the leaders.
+const WAIT: Duration = Duration::from_secs(2);
+/// The most stakes and partitions that one request asks about. Transactions share the bound of routed calls with it.
+const MAX_CALLS: usize = 10_000;
+
+/// The offset of a group's oldest unfinished job in each partition that it has begun.
+type Starts = BTreeMap<TopicPartition, Offset>;
+
+/// The stakes of a request's items.
+pub(super) struct Guard<K> {
+    items: BTreeMap<K, Vec<Stake>>,
+    count: usize,
+    refused: BTreeMap<K, ItemError>,
+}
+
+impl<K: Ord + Send + 'static> Guard<K> {
+    pub(super) const fn new() -> Self {
+        Self { items: BTreeMap::new(), count: 0, refused: BTreeMap::new() }
+    }
+
+    /// Adds an item that the client may change, unless it is known.
+    pub(super) fn add(&mut self, item: K, stakes: impl FnOnce() -> Vec<Stake>) {
+        if self.items.contains_key(&item) || self.refused.contains_key(&item) {
+            return;
+        }
+        let stakes = stakes();
+        if self.count + stakes.len() > MAX_CALLS {
+            let text = "The request concerns too many queues. Split it.";
+            self.refused.insert(item, ItemError::new(ErrorCode::PolicyViolation, text));
+        } else {
+            self.count += stakes.len();
+            self.items.insert(item, stakes);
+        }
+    }
+
+    /// Calls `next` with the refused items. Without stakes, that happens at once.
+    pub(super) fn check<F>(self, cx: &mut Context<'_>, next: F) -> Result<Step, WireError>
+    where
+        F: FnOnce(&mut Context<'_>, BTreeMap<K, ItemError>) -> Result<Step, WireError> + Send + 'static,
+    {
+        let (Self { mut items, mut refused, .. }, image) = (self, cx.image());
+        items.retain(|_, stakes| !stakes.is_empty());
+        let groups: BTreeSet<Arc<str>> = items.values().flatten().map(Stake::reader).collect();
+        let count = |group: &Arc<str>| RoutedCall::Share { group: group.clone(), body: ShareCall::CountJobs.encode() };
+        let calls: Vec<_> = groups.iter().filter(|_| image.topic(CONSUMER_OFFSETS).is_some()).map(count).collect();
+        let deadline = cx.now.instant.after(WAIT);
+        gather::until(cx, calls.into_iter().map(Call::Routed), deadline, move |cx, answers| {
+            let answers = answers.into_iter().map(starts).chain(std::iter::repeat(Some(Starts::new())));
+            let starts = groups.into_iter().zip(answers).filter_map(|(group, it)| Some((group, it?))).collect();
+            let mut facts = Facts { image, starts, logs: BTreeMap::new() };
+            let asked: BTreeSet<_> = items.values().flatten().flat_map(|stake| facts.partitions(stake)).collect();
+            let calls: Vec<_> = asked.iter().take(MAX_CALLS).map(|at| RoutedCall::HighWatermark(*at)).collect();
+            let deadline = cx.now.instant.after(WAIT);
+            gather::until(cx, calls.into_iter().map(Call::Routed), deadline, move |cx, answers| {
+                facts.logs = asked.into_iter().zip(answers).filter_map(|(at, it)| Some((at, log(it)?))).collect();
+                for (item, stakes) in items {
+                    let error = stakes.iter().find_map(|stake| refusal(cx, stake, facts.has_jobs(stake)));
+                    refused.extend(error.map(|error| (item, error)));
+                }
+                next(cx, refused)
+            })
+        })
+    }
+}
+
+fn starts(answer: Answer) -> Option<Starts> {
+    match answer.routed() {
+        RoutedAnswer::Data(body) => {
+            Some(JobCounts::decode(&body).ok()?.iter().map(|it| (it.partition, it.start)).collect())
+        }
+        RoutedAnswer::Failed(ErrorCode::GroupIdNotFound) => Some(Starts::new()),
+        _ => None,
+    }
+}
+
+/// The start and the high watermark of a log.
+fn log(answer: Answer) -> Option<(Offset, Offset)> {
+    let RoutedAnswer::Data(body) = answer.routed() else { return None };
+    let (end, rest) = body.split_first_chunk()?;
+    Some((rest.first_chunk().copied().map_or(0, Offset::from_be_bytes), Offset::from_be_bytes(*end)))
+}
+
+/// The answers that have come.
+struct Facts {
+    image: Arc<Image>,
+    starts: BTreeMap<Arc<str>, Starts>,
+    logs: BTreeMap<TopicPartition, (Offset, Offset)>,
+}
+
+impl Facts {
+    fn partitions(&self, stake: &Stake) -> Vec<TopicPartition> {
+        let topics: BTreeSet<TopicId> = match stake.place {
+            Place::Below(partition, _) => return vec![partition],
+            Place::Topic(id) => BTreeSet::from([id]),
+            Place::Anywhere => {
+                let read = self.starts.get(&stake.queue).into_iter().flatten().map(|(at, _)| at.topic);
+                read.chain(self.image.queue_topics(&stake.queue).into_iter().map(|topic| topic.id)).collect()
+            }
+        };
+        let topics = topics.into_iter().filter_map(|id| self.image.topic_by_id(id));
+        topics.flat_map(|it| (0..it.partition_count()).map(move |at| TopicPartition::new(it.id, at))).collect()
+    }
+
+    /// Whether the jobs of `stake` exist; `None` if an answer is missing.
+    fn has_jobs(&self, stake: &Stake) -> Option<bool> {
+        let starts = self.starts.get(&stake.reader())?;
+        let own = self.image.group_configs().get(&*stake.queue);
+        let reset = own.and_then(|own| own.get(SHARE_AUTO_OFFSET_RESET.name));
+        let takes_old = stake.jobs == Jobs::Dead || reset.is_some_and(|it| it != "latest");
+        let below = if let Place::Below(_, offset) = stake.place { offset } else { Offset::MAX };
+        for at in self.partitions(stake) {
+            let start = match (starts.get(&at), stake.jobs) {
+                (Some(_), Jobs::NotBegun) | (None, Jobs::Begun) => continue,
+                (Some(start), _) => *start,
+                // A group reads an added partition from its beginning.
+                (None, _) if takes_old || starts.contains_key(&TopicPartition::new(at.topic, 0)) => 0,
+                (None, _) => continue,
+            };
+            if start < below && self.logs.get(&at).map(|(first, end)| start.max(*first) < below.min(*end))? {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+}
+
+fn refusal(cx: &Context<'_>, stake: &Stake, has_jobs: Option<bool>) -> Option<ItemError> {
+    let Stake { queue, harm, .. } = stake;
+    let (state, remedy) = match stake.jobs {
+        Jobs::Dead => ("dead", "Send them again or discard them with `millrace queue redrive`"),
+        _ => ("unfinished", "Let them finish, or remove them with `millrace queue purge`"),
+    };
+    let (code, has, remedy) = match has_jobs {
+        Some(false) => return None,
+        Some(true) => (ErrorCode::PolicyViolation, "has", remedy),
+        None => (ErrorCode::RequestTimedOut, "may have", "Its coordinator or a leader does not answer, so try again"),
+    };
+    let is_visible = cx.allows(Operation::Describe, Resource::Group(queue));
+    let queue = if is_visible { format!("Queue '{queue}'") } else { "A queue".to_owned() };
+    let force = match &stake.guard {
+        Some(topic) => format!("{QUEUE_GUARD_ENABLE}=false for topic '{topic}'"),
+        None => format!("{SHARE_GUARD_ENABLE}=false for the group"),
+    };
+    let text = format!("{queue} {has} {state} jobs, which {harm}. {remedy}. To force the change, first set {force}.");
+    Some(ItemError::new(code, text))
+}
+
+/// The refusal of a request that succeeds or fails as a whole.
+pub(super) fn first<K>(refused: &BTreeMap<K, ItemError>) -> Option<Refusal> {
+    refused.values().next().map(|error| Refusal::new(error.code, &error.message))
+}
+
+/// An item of a command.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Item {
+    Deletion(TopicRef),
+    Growth(String),
+    Settings(ConfigResource),
+}
+
+/// The stakes of `command`. Its plan refuses an item that is named twice.
+pub(super) fn of_command(image: &Image, command: &Command) -> Guard<Item> {
+    let mut guard = Guard::new();
+    match command {
+        Command::DeleteTopics(request) => {
+            for named in &request.topics {
+                let topic = match named {
+                    TopicRef::Name(name) => image.topic(name),
+                    TopicRef::Id(id) => image.topic_by_public_id(*id),
+                };
+                let Some(topic) = topic else { continue };
+                guard.add(Item::Deletion(named.clone()), || stakes::of_deletion(image, topic, Place::Topic(topic.id)));
+            }
+        }
+        Command::CreatePartitions(request) => {
+            for new in &request.topics {
+                let Some(topic) = image.topic(&new.name).filter(|it| it.partition_count() < new.count) else {
+                    continue;
+                };
+                guard.add(Item::Growth(new.name.clone()), || stakes::of_growth(image, topic));
+            }
+        }
+        Command::SetConfigs(request) => {
+            for change in &request.resources {
+                guard.add(Item::Settings(change.resource.clone()), || stakes::of_settings(image, change));
+            }
+        }
+        _ => {}
+    }
+    guard
+}
+
+/// The items that were taken out of a command.
+pub(super) struct Withheld {
+    refused: BTreeMap<Item, ItemError>,
+    /// All resources of the request, whose results keep its order.
+    order: Vec<ConfigResource>,
+}
+
+impl Withheld {
+    /// Takes the `refused` items out of `command`.
+    pub(super) fn take(command: &mut Command, refused: BTreeMap<Item, ItemError>) -> Self {
+        let (passes, mut order) = (|item: Item| !refused.contains_key(&item), Vec::new());
+        match command {
+            _ if refused.is_empty() => {}
+            Command::DeleteTopics(request) => request.topics.retain(|it| passes(Item::Deletion(it.clone()))),
+            Command::CreatePartitions(request) => request.topics.retain(|it| passes(Item::Growth(it.name.clone()))),
+            Command::SetConfigs(request) => {
+                order.extend(request.resources.iter().map(|it| it.resource.clone()));
+                request.resources.retain(|it| passes(Item::Settings(it.resource.clone())));
+            }
+            _ => {}
+        }
+        Self { refused, order }
+    }
+
+    /// Adds their refusals to the `result` of the other items.
+    pub(super) fn complete(self, mut result: CommandResult) -> CommandResult {
+        if let CommandResult::SetConfigs(all) = &mut result {
+            let mut planned = std::mem::take(all).into_iter();
+            for resource in self.order {
+                let error = self.refused.get(&Item::Settings(resource.clone()));
+                all.extend(error.map(|error| (resource, Err(error.clone()))).or_else(|| planned.next()));
+            }
+            all.extend(planned);
+        }
+        for (item, error) in self.refused {
+            match (&mut result, item) {
+                (CommandResult::DeletedTopics(all), Item::Deletion(topic)) => all.push((topic, Err(error))),
+                (CommandResult::CreatedPartitions(all), Item::Growth(name)) => all.push((name, Err(error))),
+                _ => {}
+            }
+        }
+        result
+    }
+}

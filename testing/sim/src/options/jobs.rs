@@ -1,0 +1,160 @@
+//! Options of the runs with slow jobs and an operator of their queue.
+
+use std::time::Duration;
+
+use millrace_support::SeededRng;
+
+use super::{ClusterOptions, DEAD_LETTERS, FaultOptions, MAX_LOCKS, Options};
+
+/// The topic of the jobs. It is no permanent topic, since the operator deletes it.
+pub const JOBS: &str = "jobs";
+const MINUTES_MS: u64 = 180_000;
+const HOURS_MS: u64 = 7_200_000;
+
+/// The options of a run with slow jobs.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct JobsOptions {
+    /// The longest time of a job whose worker does not hang.
+    pub longest_ms: u64,
+    /// The scale of delays, back-offs, retention and the operator's pauses.
+    pub unit_ms: u64,
+    /// `share.heartbeat.interval.ms`.
+    pub heartbeat_ms: u64,
+    /// The workers' `fetch.max.wait.ms`.
+    pub fetch_wait_ms: u64,
+    /// `share.record.lock.duration.ms`. The operator may double it.
+    pub lock_ms: u64,
+    /// `share.worker.max.lock.ms`.
+    pub max_lock_ms: u64,
+    /// `share.retry.backoff.ms`.
+    pub backoff_ms: u64,
+    /// The number of workers.
+    pub workers: u64,
+    /// The number of partitions with which the topic is created.
+    pub partitions: i32,
+    /// The percentage of the operator's steps that are commands. The others send jobs.
+    pub command_percent: u64,
+    /// Whether `share.ordering` is `key`.
+    pub is_ordered: bool,
+    /// Whether the topic is scheduled.
+    pub is_scheduled: bool,
+    /// Whether records expire long before their jobs are finished.
+    pub expires: bool,
+    /// Whether a few jobs exceed `queue.max.bytes`.
+    pub is_bounded: bool,
+    /// Whether brokers and networks have no faults. Only then do requests have a known end, and waits a limit.
+    pub is_calm: bool,
+}
+
+impl JobsOptions {
+    /// Returns the broker settings, as keys and values.
+    #[must_use]
+    pub fn broker(&self) -> [(&'static str, String); 2] {
+        ["group.share.min.session.timeout.ms", "group.share.min.heartbeat.interval.ms"]
+            .map(|key| (key, self.heartbeat_ms.min(1_000).to_string()))
+    }
+
+    /// Returns the first settings of the group.
+    #[must_use]
+    pub fn group(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("share.auto.offset.reset", "earliest".to_owned()),
+            ("share.heartbeat.interval.ms", self.heartbeat_ms.to_string()),
+            ("share.session.timeout.ms", (self.lock_ms * 3 / 2).to_string()),
+            ("share.record.lock.duration.ms", self.lock_ms.to_string()),
+            ("share.worker.max.lock.ms", self.max_lock_ms.to_string()),
+            ("share.partition.max.record.locks", MAX_LOCKS.to_string()),
+            ("share.delivery.count.limit", "3".to_owned()),
+            ("share.retry.backoff.ms", self.backoff_ms.to_string()),
+            ("share.retry.backoff.max.ms", self.unit_ms.to_string()),
+            ("share.ordering", if self.is_ordered { "key" } else { "none" }.to_owned()),
+            ("errors.deadletterqueue.topic.name", DEAD_LETTERS.to_owned()),
+            ("errors.deadletterqueue.copy.record.enable", "true".to_owned()),
+        ]
+    }
+
+    /// Returns the first settings of the topic.
+    #[must_use]
+    pub fn topic(&self) -> Vec<(&'static str, String)> {
+        let short = (self.unit_ms / 10).to_string();
+        vec![
+            ("queue.names", super::WORKERS.to_owned()),
+            ("queue.max.bytes", if self.is_bounded { "1000" } else { "-1" }.to_owned()),
+            ("delivery.mode", if self.is_scheduled { "scheduled" } else { "immediate" }.to_owned()),
+            ("retention.ms", if self.expires { short.clone() } else { "-1".to_owned() }),
+            ("segment.ms", short),
+            ("flush.messages", "1".to_owned()),
+        ]
+    }
+
+    /// The time in which an idle worker gets a free job, even of a partition that it has yet to hear of.
+    #[must_use]
+    pub const fn patience_ms(&self) -> u64 {
+        2_000 + 2 * (self.heartbeat_ms + self.fetch_wait_ms)
+    }
+}
+
+impl Options {
+    /// Replaces the clients by a queue with slow jobs. Jobs of minutes and hours get one broker with slow timers, since
+    /// the cost of a run is the number of its events.
+    pub(super) fn draw_jobs(&mut self, rng: &mut SeededRng) {
+        let (longest_ms, heartbeat_ms, fetch_wait_ms, lock_ms) = match rng.below(100) {
+            0..25 => (20, 200, 500, 1_000),
+            25..85 => (6_000, 200, 500, 1_000),
+            85..98 => (MINUTES_MS, 1_000, 2_000, 30_000),
+            _ => (HOURS_MS, 10_000, 5_000, 30_000),
+        };
+        let (unit_ms, is_long) = (longest_ms.clamp(2_000, MINUTES_MS), longest_ms >= MINUTES_MS);
+        let brokers = if is_long { 1 } else { rng.pick(&[1, 3, 3]) };
+        self.cluster = ClusterOptions {
+            founded: true,
+            brokers,
+            offsets_replicas: brokers,
+            wire_delay: (50, 1_000),
+            // Only faults move a leader.
+            timeout: Some(Duration::from_secs(86_400)),
+            ..ClusterOptions::default()
+        };
+        if is_long {
+            self.cluster.sessions.session_timeout = Duration::from_secs(4);
+            self.cluster.sessions.keepalive = Duration::from_secs(1);
+        }
+        let (drawn, has_faults) = (self.faults, rng.chance(40));
+        let mean = |drawn: u64| if has_faults && drawn > 0 { unit_ms } else { 0 };
+        self.faults = FaultOptions {
+            kill_ms: mean(drawn.kill_ms),
+            power_ms: mean(drawn.power_ms),
+            stop_ms: mean(drawn.stop_ms),
+            reset_ms: mean(drawn.reset_ms) / 8,
+            wire_ms: mean(drawn.wire_ms) / 4,
+            outage_ms: mean(drawn.outage_ms),
+            pause_ms: mean(drawn.pause_ms),
+            transfer_ms: mean(drawn.transfer_ms) / 8,
+            ..FaultOptions::none()
+        };
+        self.topics.truncate(1);
+        for topic in &mut self.topics {
+            (topic.partitions, topic.replicas, topic.min_in_sync) = (1, brokers, 1);
+        }
+        (self.delay, self.flush_delay, self.mailbox_delay) = ((50, 200), (500, 3_000), 20);
+        (self.clients, self.offsets_partitions, self.segment_divisor) = ([0; 4], 1, 1);
+        (self.safety_ms, self.check_interval_ms) = (rng.between(unit_ms, 3 * unit_ms), unit_ms / 10);
+        self.jobs = Some(JobsOptions {
+            longest_ms,
+            unit_ms,
+            heartbeat_ms,
+            fetch_wait_ms,
+            lock_ms,
+            max_lock_ms: longest_ms.max(unit_ms) * 5 / 4,
+            backoff_ms: rng.pick(&[0, 50, unit_ms / 4, unit_ms]),
+            workers: rng.between(1, if is_long { 3 } else { 4 }),
+            partitions: rng.pick(&[1, 2, 3]),
+            command_percent: rng.pick(&[0, 25, 50, 50]),
+            is_ordered: rng.chance(50),
+            is_scheduled: rng.chance(50),
+            expires: rng.chance(50),
+            is_bounded: rng.chance(25),
+            is_calm: self.faults.is_calm(),
+        });
+    }
+}
