@@ -7,6 +7,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::disk::{DiskError, FileRef};
 use crate::poison::Poison;
+use crate::write_behind::Buffered;
 
 /// The files to flush in order to make one partition's log durable up to the offset `upto`.
 #[derive(Debug, Clone)]
@@ -63,8 +64,34 @@ impl FlushWork {
 /// The bytes of consecutive appends. Joining them would copy them once more.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pieces {
-    pub(crate) each: SmallVec<[Box<[u8]>; 1]>,
+    each: SmallVec<[Piece; 1]>,
     pub(crate) len: usize,
+}
+
+#[derive(Debug, Clone)]
+enum Piece {
+    Copied(Box<[u8]>),
+    Buffered(Buffered),
+}
+
+impl Pieces {
+    fn push(&mut self, piece: Piece) {
+        if let (Some(Piece::Buffered(last)), Piece::Buffered(next)) = (self.each.last_mut(), &piece)
+            && last.join(next)
+        {
+            return;
+        }
+        self.each.push(piece);
+    }
+
+    pub(crate) fn copy_to(&self, out: &mut Vec<u8>) {
+        for piece in &self.each {
+            match piece {
+                Piece::Copied(bytes) => out.extend_from_slice(bytes),
+                Piece::Buffered(bytes) => bytes.copy_to(out),
+            }
+        }
+    }
 }
 
 /// A copy of the bytes that a log has appended to one segment since its last flush began.
@@ -85,14 +112,14 @@ impl Tail {
     }
 
     /// Adds `parts`, which were written to the segment `base`. Returns `None` if that is another segment, or if the copy
-    /// would be too large.
-    pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]]) -> Option<Self> {
+    /// would be too large. If they are `buffered`, that copy serves.
+    pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]], buffered: Option<Buffered>) -> Option<Self> {
         let added: usize = parts.iter().map(|part| part.len()).sum();
         if base != self.base || self.bytes.len + added > self.most {
             return None;
         }
         self.bytes.len += added;
-        self.bytes.each.push(parts.concat().into());
+        self.bytes.push(buffered.map_or_else(|| Piece::Copied(parts.concat().into()), Piece::Buffered));
         Some(self)
     }
 
@@ -123,7 +150,7 @@ impl JournalEntry {
     fn join(mut self, next: Self) -> Option<Self> {
         let is_next = (next.base, next.position) == (self.base, self.position + self.bytes.len as u64);
         self.bytes.len += next.bytes.len;
-        self.bytes.each.extend(next.bytes.each);
+        next.bytes.each.into_iter().for_each(|piece| self.bytes.push(piece));
         (is_next && self.bytes.len <= self.most).then_some(self)
     }
 }

@@ -1,6 +1,7 @@
 //! The state machine of a replica: dispatches each event to the component that handles it.
 
 mod before_corrupt_range;
+mod calls;
 mod invariants;
 mod offline;
 mod promotion;
@@ -19,7 +20,6 @@ use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::StateBefore;
 use crate::adoption::Adoption;
-use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
 use crate::consensus;
 use crate::core::Core;
 use crate::corrupt_range::CorruptRangeRepair;
@@ -36,7 +36,7 @@ use crate::members::Members;
 use crate::memory::ReplicaMemory;
 use crate::queues::Queues;
 use crate::reopening::{OpenJobs, Reopening};
-use crate::requests::{Next, Requests};
+use crate::requests::Requests;
 use crate::reservation::Reservation;
 use crate::send_budget::SendBudget;
 use crate::serving::DelayedResponses;
@@ -256,7 +256,7 @@ impl Replica {
         match event {
             ReplicaEvent::Start => self.start(now, out),
             ReplicaEvent::Call { from, op } => self.call(now, from, op, out),
-            ReplicaEvent::Calls(calls) => calls.into_iter().for_each(|(from, op)| self.call(now, from, op, out)),
+            ReplicaEvent::Calls(calls) => self.calls(now, calls, out),
             ReplicaEvent::Cancel { from } => self.requests.cancel(from),
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
@@ -301,41 +301,6 @@ impl Replica {
             ReplicaEvent::DiskFull => self.eligibility.disk_full(),
             ReplicaEvent::Leave => self.eligibility.leave(),
             ReplicaEvent::Stop => self.stop(now, out),
-        }
-    }
-
-    /// Handles a request from a connection, a group coordinator or the metadata core.
-    fn call(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
-        let op = match (op, &mut self.tiering) {
-            (PartitionOp::Anchor(want), Some(tiering)) if self.state.leads() => {
-                let answer = PartitionAnswer::Point(Box::new(tiering.anchor(want, &mut self.state)));
-                return out.push(ReplicaEffect::Answer { to: from, answer });
-            }
-            (op, _) => op,
-        };
-        if let Some((from, op)) = self.requests.take_predecessor(&op) {
-            self.call(now, from, op, out);
-        }
-        let next = self.requests.call(now, from, op, &mut self.state, out);
-        self.follow_up(now, next, out);
-    }
-
-    fn follow_up(&mut self, now: Now, next: Next, out: &mut Vec<ReplicaEffect>) {
-        match next {
-            Next::Nothing => {}
-            Next::Probe => self.deliver(now, Event::Probe, out),
-            Next::Repeated => self.state.log.allocate_ahead(out),
-            Next::Appended => {
-                // A lock's next grant then reaches the followers together with its release, and shares their flush.
-                let contender = self.requests.next_contender(now, &mut self.state, out);
-                let end = self.state.log.stored().log_end();
-                self.deliver(now, Event::Appended { end }, out);
-                self.state.log.allocate_ahead(out);
-                if let Some(next) = contender.filter(|next| *next != Next::Appended) {
-                    self.follow_up(now, next, out);
-                }
-            }
-            Next::GiveUp(failed) => self.give_up(failed, out),
         }
     }
 

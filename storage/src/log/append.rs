@@ -233,11 +233,14 @@ impl Log {
         let buffers = self.home.journal.buffers().filter(|all| size <= limit as u64 && all.is_busy(now.instant));
         let written = match buffers {
             Some(buffers) => file.append(position, parts, buffers, (self.partition, self.active.base())),
-            None => file.write_at(position, parts),
+            None => file.write_at(position, parts).map(|()| None),
         };
-        let Err(error) = written else {
-            self.flush.wrote(self.active.base(), position, self.log_end(), parts, limit);
-            return Ok(());
+        let error = match written {
+            Ok(buffered) => {
+                self.flush.wrote(&self.active, self.log_end(), parts, buffered, limit);
+                return Ok(());
+            }
+            Err(error) => error,
         };
         if matches!(error, DiskError::NoDescriptor { .. } | DiskError::Io { operation: "open", .. }) {
             // The file could not be opened again, so nothing was written.

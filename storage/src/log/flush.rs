@@ -14,6 +14,7 @@ use crate::failure::{Activity, Failure};
 use crate::flush_work::{FlushWork, Tail};
 use crate::poison::Poison;
 use crate::segment::{DurableName, Segment, SegmentDirectory};
+use crate::write_behind::Buffered;
 
 /// A log's flush progress. Records below `flushed` are durable, and records in `flushed..taken` are being flushed.
 /// Invariant: `flushed <= taken <= log end`.
@@ -79,12 +80,20 @@ impl FlushState {
         self.unnamed.insert(segment.base(), (segment.clone(), None));
     }
 
-    /// Keeps a copy of `parts`, which were just written to `position` of the segment `base`, while the copy stays below
+    /// Keeps a copy of `parts`, which were just written to the end of `segment`, while the copy stays below
     /// `most` bytes. `end` is the log end offset before them.
-    pub(super) fn wrote(&mut self, base: Offset, position: u64, end: Offset, parts: &[&[u8]], most: usize) {
+    pub(super) fn wrote(
+        &mut self,
+        segment: &Segment,
+        end: Offset,
+        parts: &[&[u8]],
+        buffered: Option<Buffered>,
+        most: usize,
+    ) {
+        let base = segment.base();
         self.bytes += parts.iter().map(|part| part.len()).sum::<usize>();
-        let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position, most)));
-        self.tail = tail.and_then(|tail| tail.extend(base, parts));
+        let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, segment.used(), most)));
+        self.tail = tail.and_then(|tail| tail.extend(base, parts, buffered));
     }
 
     #[mutation(JournalPartOfFlush => true)]

@@ -19,7 +19,9 @@ impl Segment {
 
     /// Lets the segment grow to `limit`. An open file stays open, and is mapped again when it outgrows its mapping.
     pub(crate) fn raise_limit(&self, limit: u64) {
-        self.limit.fetch_max(limit, Ordering::AcqRel);
+        if limit > self.limit() {
+            self.limit.fetch_max(limit, Ordering::AcqRel);
+        }
     }
 
     /// The open file.

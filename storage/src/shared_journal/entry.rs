@@ -19,7 +19,7 @@ pub(super) const HEAD: usize = 36;
 impl JournalEntry {
     pub(super) fn encode(&self, partition: TopicPartition, out: &mut Vec<u8>) {
         Entry { partition, base: self.base, position: self.position, bytes: &[] }.encode_head(self.bytes.len, out);
-        self.bytes.each.iter().for_each(|piece| out.extend_from_slice(piece));
+        self.bytes.copy_to(out);
     }
 }
 

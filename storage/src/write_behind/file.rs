@@ -29,21 +29,52 @@ pub(crate) struct BufferedFile {
 #[derive(Debug)]
 struct Buffer {
     start: u64,
-    memory: Memory,
+    /// The size of the memory.
+    size: usize,
+    memory: Arc<RwLock<Memory>>,
     _guarantee: WriteGuarantee,
 }
 
+/// Bytes of a buffer, for an entry of the journal. They never change, and count against the budget until this is dropped.
+#[derive(Debug, Clone)]
+pub(crate) struct Buffered {
+    memory: Arc<RwLock<Memory>>,
+    range: Range<usize>,
+}
+
+impl Buffered {
+    /// Adds `next` and returns true, if it follows these bytes in their buffer.
+    pub(crate) fn join(&mut self, next: &Self) -> bool {
+        let follows = Arc::ptr_eq(&self.memory, &next.memory) && self.range.end == next.range.start;
+        if follows {
+            self.range.end = next.range.end;
+        }
+        follows
+    }
+
+    pub(crate) fn copy_to(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.memory.read().bytes[self.range.clone()]);
+    }
+}
+
 impl Buffer {
+    fn new(start: u64, mut memory: Memory, parts: &[&[u8]], guarantee: WriteGuarantee) -> Self {
+        parts.iter().for_each(|part| memory.bytes.extend_from_slice(part));
+        Self { start, size: memory.size, memory: Arc::new(RwLock::new(memory)), _guarantee: guarantee }
+    }
+
     fn end(&self) -> u64 {
-        self.start + self.memory.bytes.len() as u64
+        self.start + self.memory.read().bytes.len() as u64
     }
 
-    fn has_room(&self, size: usize) -> bool {
-        (self.start % self.memory.size as u64) as usize + self.memory.bytes.len() + size < self.memory.size
-    }
-
-    fn push(&mut self, parts: &[&[u8]]) {
-        parts.iter().for_each(|part| self.memory.bytes.extend_from_slice(part));
+    /// Takes the `size` bytes of `parts`, if they have room and the buffer ends at `pos`.
+    fn push(&self, pos: u64, parts: &[&[u8]], size: usize) -> Option<Buffered> {
+        let mut memory = self.memory.write();
+        let len = memory.bytes.len();
+        let fits = self.start + len as u64 == pos && (self.start % self.size as u64) as usize + len + size < self.size;
+        let pushed = fits.then(|| Buffered { memory: Arc::clone(&self.memory), range: len..len + size })?;
+        parts.iter().for_each(|part| memory.bytes.extend_from_slice(part));
+        Some(pushed)
     }
 }
 
@@ -63,39 +94,38 @@ impl BufferedFile {
     }
 
     /// As [`File::write_at`], for bytes that follow all earlier ones. They may stay in one of `buffers`. After an error
-    /// the buffer is as before.
+    /// the buffer is as before. Returns the bytes if the present buffer has taken them all.
     pub(crate) fn append(
         self: &Arc<Self>,
         pos: u64,
         parts: &[&[u8]],
         buffers: &WriteBuffers,
         key: (TopicPartition, Offset),
-    ) -> Result<(), DiskError> {
+    ) -> Result<Option<Buffered>, DiskError> {
         let (size, held) = (parts.iter().map(|part| part.len()).sum::<usize>(), self.buffer.upgradable_read());
         let end = pos + size as u64;
+        self.is_appended.store(true, Ordering::Relaxed);
+        if let Some(pushed) = held.as_ref().filter(|_| end <= self.len()).and_then(|it| it.push(pos, parts, size)) {
+            return Ok(Some(pushed));
+        }
         if end > self.len() || held.as_ref().is_some_and(|buffer| buffer.end() != pos) {
             drop(held);
-            return self.write_at(pos, parts);
-        }
-        self.is_appended.store(true, Ordering::Relaxed);
-        if held.as_ref().is_some_and(|buffer| buffer.has_room(size)) {
-            Writing::upgrade(held).iter_mut().for_each(|buffer| buffer.push(parts));
-            return Ok(());
+            return self.write_at(pos, parts).map(|()| None);
         }
         // Each piece gets new memory, whose size follows the number of buffers.
         let lent = self.file.guarantee_writes().and_then(|guarantee| Some((buffers.lend(key, self, size)?, guarantee)));
-        let (from, earlier) = held.as_ref().map_or((pos, &[][..]), |buffer| (buffer.start, &buffer.memory.bytes[..]));
-        let start = lent.as_ref().map_or(end, |(memory, _)| end - end % memory.size as u64).max(from);
-        let mut next = lent.map(|(memory, guarantee)| Buffer { start, memory, _guarantee: guarantee });
-        {
+        let next = {
+            let old = held.as_ref().map(|buffer| (buffer.start, buffer.memory.read()));
+            let (from, earlier) = old.as_ref().map_or((pos, &[][..]), |(start, memory)| (*start, &memory.bytes[..]));
+            let start = lent.as_ref().map_or(end, |(memory, _)| end - end % memory.size as u64).max(from);
             let (written, kept) = split([earlier].into_iter().chain(parts.iter().copied()), (start - from) as usize);
             if start > from {
                 self.file.write_at(from, &written)?;
             }
-            next.iter_mut().for_each(|buffer| buffer.push(&kept));
-        }
+            lent.map(|(memory, guarantee)| Buffer::new(start, memory, &kept, guarantee))
+        };
         *Writing::upgrade(held) = next;
-        Ok(())
+        Ok(None)
     }
 
     /// Writes the buffer, and frees it. After an error it stays, so a later call can succeed.
@@ -107,7 +137,7 @@ impl BufferedFile {
     pub(super) fn write_out_and(&self, then: impl FnOnce()) -> Result<(), DiskError> {
         let held = self.buffer.upgradable_read();
         if let Some(buffer) = &*held {
-            self.file.write_at(buffer.start, &[&buffer.memory.bytes])?;
+            self.file.write_at(buffer.start, &[&buffer.memory.read().bytes])?;
         }
         then();
         *Writing::upgrade(held) = None;
@@ -129,7 +159,8 @@ impl BufferedFile {
         let held = self.buffer.read();
         let mut bytes = Vec::from(self.file.copy(range.clone())?);
         if let Some(buffer) = &*held {
-            let own = buffer.memory.bytes.iter().skip(range.start.saturating_sub(buffer.start) as usize);
+            let memory = buffer.memory.read();
+            let own = memory.bytes.iter().skip(range.start.saturating_sub(buffer.start) as usize);
             let places = bytes.iter_mut().skip(buffer.start.saturating_sub(range.start) as usize);
             places.zip(own).for_each(|(place, byte)| *place = *byte);
         }
@@ -172,14 +203,14 @@ impl File for BufferedFile {
             drop(held);
             return self.file.read(pos, len);
         };
-        let is_short = end <= buffer.end() && len <= buffer.memory.size;
-        let Some(mut copy) = is_short.then(|| buffer.memory.another(len)).flatten() else {
+        let is_short = end <= buffer.end() && len <= buffer.size;
+        let Some(mut copy) = is_short.then(|| buffer.memory.read().another(len)).flatten() else {
             drop(held);
             return self.write_out().map_or_else(|_| self.read_unwritable(pos..end), |()| self.file.read(pos, len));
         };
         let (before, skipped) = (buffer.start.saturating_sub(pos) as usize, pos.saturating_sub(buffer.start) as usize);
         copy.bytes.resize(before, 0);
-        copy.bytes.extend_from_slice(&buffer.memory.bytes[skipped..skipped + len - before]);
+        copy.bytes.extend_from_slice(&buffer.memory.read().bytes[skipped..skipped + len - before]);
         drop(held);
         if before > 0 {
             copy.bytes[..before].copy_from_slice(&self.file.read(pos, before)?);

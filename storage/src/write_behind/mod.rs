@@ -6,4 +6,4 @@ mod file;
 
 pub use buffers::BufferOptions;
 pub(crate) use buffers::WriteBuffers;
-pub(crate) use file::BufferedFile;
+pub(crate) use file::{Buffered, BufferedFile};

@@ -31,7 +31,7 @@ fn gather(first: ReplicaEvent, mailbox: &Mailbox<ReplicaEvent>) -> ReplicaEvent 
     if !has_room(bytes) {
         return first;
     }
-    let (mut calls, mut next) = (Vec::with_capacity(MAX_GATHERED), Some(first));
+    let (mut calls, mut next) = (Vec::with_capacity(MAX_GATHERED.min(mailbox.len() + 1)), Some(first));
     while let Some(ReplicaEvent::Call { from, op }) = next {
         calls.push((from, op));
         next = if calls.len() < MAX_GATHERED && has_room(bytes) { mailbox.pop() } else { None };

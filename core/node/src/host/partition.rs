@@ -23,6 +23,13 @@ enum Member {
     Witness(Box<Witness>),
 }
 
+const KEPT_EFFECTS: usize = 64;
+
+thread_local! {
+    /// The empty buffer that all partitions of a thread share. A new one would not be in the processor's cache.
+    static EFFECTS: std::cell::Cell<Vec<ReplicaEffect>> = const { std::cell::Cell::new(Vec::new()) };
+}
+
 /// A replica's standing in [`Campaigns`](millrace_cluster::Campaigns). It spares most steps the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Permit {
@@ -152,18 +159,19 @@ impl HostedPartition {
             ReplicaEvent::Leave => self.handing_over = true,
             _ => {}
         }
-        // The buffer is not kept, because most of thousands of partitions are idle.
-        let mut effects = Vec::new();
+        let mut effects = EFFECTS.take();
         match &mut self.member {
             Member::Replica(core, _) => core.step(now, event, &mut effects),
             Member::Witness(core) => core.step(now, event, &mut effects),
         }
-        self.carry_out(effects, host);
+        self.carry_out(&mut effects, host);
+        effects.shrink_to(KEPT_EFFECTS);
+        EFFECTS.set(effects);
     }
 
-    fn carry_out(&mut self, effects: Vec<ReplicaEffect>, host: &mut impl Host) {
+    fn carry_out(&mut self, effects: &mut Vec<ReplicaEffect>, host: &mut impl Host) {
         let partition = self.partition;
-        for effect in effects {
+        for effect in effects.drain(..) {
             match effect {
                 ReplicaEffect::WriteWal { token, records } => {
                     host.write_wal(WalWrite::replica(partition, token, records))

@@ -24,15 +24,18 @@ fn counts_at_once(_records: &[Record]) -> bool {
 impl Replica {
     /// Delivers an event to the consensus, and carries out its effects in their order.
     pub(super) fn deliver(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
-        let (mut first, mut events, mut effects) = (Some(event), VecDeque::new(), Vec::new());
-        while let Some(event) = first.take().or_else(|| events.pop_front()) {
-            self.state.raft.step(now.instant, event, &mut effects);
+        let (mut events, mut effects) = (VecDeque::new(), Vec::new());
+        self.state.raft.step(now.instant, event, &mut effects);
+        while !(effects.is_empty() && events.is_empty()) {
             for effect in effects.drain(..) {
                 if self.state.view.violation().is_some() {
                     return;
                 }
                 // Events that result from an effect are queued until the remaining effects have been carried out.
                 events.extend(self.carry_out(now, effect, out));
+            }
+            if let Some(event) = events.pop_front() {
+                self.state.raft.step(now.instant, event, &mut effects);
             }
         }
     }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::WorkArgs;
 use super::link::Link;
@@ -52,10 +52,10 @@ impl Job {
     pub(super) async fn handle(self, link: &Link, args: &WorkArgs, stops: bool) -> Result<(), CliError> {
         let ended = if stops { Ok("return") } else { self.run(link, args).await };
         let outcome = ended.as_ref().copied().unwrap_or("return");
-        let deadline = Instant::now() + ttl_of(&self.document).max(PATIENCE);
+        let deadline = uptime()? + ttl_of(&self.document).max(PATIENCE);
         let decision = json!({"receipt": self.document["receipt"], "outcome": outcome});
         while let Err(error) = link.ask("/acknowledge", Some(decision.clone())).await {
-            if error.code != EXIT_UNREACHABLE || Instant::now() >= deadline {
+            if error.code != EXIT_UNREACHABLE || uptime()? >= deadline {
                 self.report(&format!("cannot {outcome} it: {error}"));
                 break;
             }
