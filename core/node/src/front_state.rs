@@ -18,6 +18,7 @@ use crate::connection_state::ParkedSessions;
 use crate::delays::Delays;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
+use crate::group_configs::GroupConfigRoom;
 use crate::job_batches::JobBatches;
 use crate::log_pools::LogPools;
 use crate::loggers::Loggers;
@@ -52,6 +53,8 @@ pub struct FrontState {
     pub share_sessions: Arc<AtomicUsize>,
     /// The pools of the group coordinators.
     pub(crate) group_pools: GroupPools,
+    /// The clients' parts of the room for configurations of groups.
+    pub(crate) group_configs: Mutex<GroupConfigRoom>,
     /// The pools of the transaction coordinators.
     pub(crate) transaction_pools: TransactionPools,
     /// The partitions that take no more delayed jobs.
@@ -102,6 +105,7 @@ impl FrontState {
             remote: Reader::new(pools.get(Kind::RemoteCache).sized(settings.remote_cache_bytes)),
             group_pools: GroupPools::new(&pools, group_bytes, settings.memory(Share::Delayed)),
             transaction_pools: TransactionPools::new(&pools, settings.memory(Share::Transactions)),
+            group_configs: Mutex::new(GroupConfigRoom::new(config_bytes)),
             delays: Delays::default(),
             job_batches: JobBatches::default(),
             parked_sessions: ParkedSessions::default(),

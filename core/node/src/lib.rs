@@ -20,6 +20,7 @@ pub mod fault;
 mod fetch_session;
 mod front_state;
 pub mod group;
+mod group_configs;
 mod hanging;
 pub mod host;
 mod job_batches;

@@ -227,8 +227,10 @@ impl ReplicaMemory {
         }
         self.count_producers(self.idle.below, log);
         let (account, most) = (self.producers.account(), log.stored().config().max_producers);
-        // A producer whose batch was refused must be able to abort. The excess takes no room from other owners.
-        let may_exceed = is_marker && account.held() / 2 < account.pool().size();
+        // A producer whose batch was refused must be able to abort. All owners share the excess, since each topic can
+        // be one.
+        let (used, size) = (account.pool().used(), account.pool().size());
+        let may_exceed = is_marker && used.saturating_sub(size) < size / 4;
         let reason = if account.room() < PRODUCER_BYTES && !may_exceed {
             account.refuse().to_string()
         } else if log.stored().producer_count() >= most {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, ConfigOperation, ItemError, Outcome, ResourceChange, SetConfigs};
 
-use super::config_resource::{NamedResource, check_alter, merge, parse, sign_dead_letters};
+use super::config_resource::{NamedResource, check_alter, merge, parse, prepare};
 use super::{Api, Context, Step, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -20,7 +20,7 @@ pub(super) const TIMEOUT_MS: i32 = 30_000;
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterConfigsRequest = wire::decode(body, cx.version)?;
     let mut slots = Vec::with_capacity(request.resources.len());
-    let mut resources = Vec::new();
+    let (mut resources, mut reserved) = (Vec::new(), Vec::new());
     for resource in request.resources {
         let named = NamedResource { kind: resource.resource_type, name: resource.resource_name };
         let parsed = parse(named.kind, &named.name);
@@ -33,7 +33,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
                     .collect();
                 let change = ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) };
-                sign_dead_letters(cx, change).map(|change| resources.push(change)).err().map(Err)
+                prepare(cx, change, &mut reserved).map(|change| resources.push(change)).err().map(Err)
             }
         };
         slots.push((named, done));
@@ -42,7 +42,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return cx.reply(&response(merge(slots, CommandResult::SetConfigs(Vec::new()))));
     }
     let command = Command::SetConfigs(SetConfigs { resources, validate_only: request.validate_only });
-    let finish = move |cx: &Context<'_>, result| wire::encode_body(&response(merge(slots, result)), cx.version);
+    let finish = move |cx: &Context<'_>, result| {
+        drop(reserved);
+        wire::encode_body(&response(merge(slots, result)), cx.version)
+    };
     Ok(metadata_call::send(cx, command, TIMEOUT_MS, Box::new(finish)))
 }
 

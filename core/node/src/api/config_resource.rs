@@ -11,6 +11,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::Context;
 use super::access::Resource;
 use super::metadata_call::error_of;
+use crate::group_configs::Reserved;
 
 /// Number of the resource type "topic" (KIP-133).
 pub(super) const TOPIC: i8 = 2;
@@ -57,9 +58,20 @@ pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome
     allowed.map_err(|code| ItemError::new(code, code.message()))
 }
 
+/// Prepares `change` for the metadata core, and adds the room that it needs to `reserved`.
+pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut Reserved) -> Outcome<ResourceChange> {
+    let change = sign_dead_letters(cx, change)?;
+    if let ConfigResource::Group(group) = &change.resource {
+        // The image is read under the lock, so the count never goes back to an earlier one.
+        let (mut room, image) = (cx.shared.group_configs.lock(), cx.shared.directory.image());
+        reserved.extend(room.reserve(&image, &cx.connection.owner(&image), group, &change.operation)?);
+    }
+    Ok(change)
+}
+
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
-pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
+fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
     let keys: Vec<&String> = match &change.operation {
         ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
         ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),

@@ -10,7 +10,7 @@ use millrace_metadata::{
 };
 
 use super::alter_configs::TIMEOUT_MS;
-use super::config_resource::{BROKER_LOGGER, NamedResource, check_alter, invalid, merge, parse, sign_dead_letters};
+use super::config_resource::{BROKER_LOGGER, NamedResource, check_alter, invalid, merge, parse, prepare};
 use super::{Api, Context, Step, broker_loggers, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -20,7 +20,7 @@ pub(super) const API: Api = Api { key: ApiKey::IncrementalAlterConfigs, min: 0, 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: IncrementalAlterConfigsRequest = wire::decode(body, cx.version)?;
     let mut slots = Vec::with_capacity(request.resources.len());
-    let mut resources = Vec::new();
+    let (mut resources, mut reserved) = (Vec::new(), Vec::new());
     for resource in request.resources {
         let done = if let Err(error) = check_alter(cx, resource.resource_type, &resource.resource_name) {
             Some(Err(error))
@@ -28,7 +28,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             let me = cx.settings.broker_id;
             Some(broker_loggers::alter(&cx.shared.loggers, me, &resource, request.validate_only))
         } else {
-            match change(&resource).and_then(|change| sign_dead_letters(cx, change)) {
+            match change(&resource).and_then(|change| prepare(cx, change, &mut reserved)) {
                 Err(error) => Some(Err(error)),
                 Ok(change) => {
                     resources.push(change);
@@ -42,7 +42,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return cx.reply(&response(merge(slots, CommandResult::SetConfigs(Vec::new()))));
     }
     let command = Command::SetConfigs(SetConfigs { resources, validate_only: request.validate_only });
-    let finish = move |cx: &Context<'_>, result| wire::encode_body(&response(merge(slots, result)), cx.version);
+    let finish = move |cx: &Context<'_>, result| {
+        drop(reserved);
+        wire::encode_body(&response(merge(slots, result)), cx.version)
+    };
     Ok(metadata_call::send(cx, command, TIMEOUT_MS, Box::new(finish)))
 }
 

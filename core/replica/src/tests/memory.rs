@@ -204,8 +204,18 @@ fn markers_of_unknown_producers_wait_for_room() {
         matches!(fixture.answer(token), Some(PartitionAnswer::MarkerCommitted { .. }))
     };
     let taken = (100..300).filter(|id| abort(*id)).count();
-    assert!(end as usize + taken == 200 && abort(0), "{taken}");
+    assert!(end as usize + taken == 125 && abort(0), "{taken}");
     assert!(limit(&fixture, 100).account(&Owner::Topic("other".into())).room() >= 4 * PRODUCER_BYTES);
+}
+
+#[test]
+fn all_owners_share_the_excess_for_markers() {
+    let (mut fixture, _) = filled();
+    let _other = limit(&fixture, 100).account(&Owner::Topic("other".into())).charge(60 * PRODUCER_BYTES);
+    let (producer, outcome, flow) = (Producer { id: 100, epoch: 0 }, TransactionOutcome::Abort, TransactionFlow::V1);
+    let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: Some(0) };
+    let token = fixture.call(PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
+    assert!(!matches!(fixture.answer(token), Some(PartitionAnswer::MarkerCommitted { .. })));
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub(crate) struct ScanResult {
 }
 
 /// The memory of `place` decides the size of the steps. Afterwards, `place` covers only the hits. Fails with 429
-/// if a large one does not fit.
+/// if a large hit or batch does not fit.
 pub(crate) async fn scan(
     source: &Source,
     ranges: &BTreeMap<i32, Range<Offset>>,
@@ -59,9 +59,12 @@ pub(crate) async fn scan(
     let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.host.clone());
     finder.decoding = decoding;
     finder.answer_bytes = finder.answer_bytes.min(place.bytes() / 4);
+    let granted = place.bytes();
     let mut pieces = fetcher.next(deadline).await?;
     while !finder.is_done() {
         fetcher.lanes.retain(|partition, _| finder.wants(*partition));
+        let fetched = size_of_all(&pieces);
+        place.fit(memory(granted, fetched))?;
         if pieces.is_empty() {
             let Some(until) = fetcher.throttled.take().filter(|_| finder.hit_bytes <= PAUSED_BYTES) else { break };
             let wait = until.min(deadline).since(topic.now());
@@ -72,12 +75,22 @@ pub(crate) async fn scan(
             continue;
         }
         let reading = pin!(read(topic, &mut lookup, finder, pieces.into()));
+        if place.bytes() > granted {
+            // The next batch is probably as large, so it waits until this one is gone.
+            finder = reading.await?;
+            pieces = if finder.is_done() { Vec::new() } else { fetcher.next(deadline).await? };
+            continue;
+        }
         (finder, pieces) = match select(reading, pin!(fetcher.next(deadline))).await {
             Either::Left((read, fetching)) => match read? {
                 read if read.is_done() => (read, Vec::new()),
                 read => (read, fetching.await?),
             },
-            Either::Right((fetched, reading)) => (reading.await?, fetched?),
+            Either::Right((next, reading)) => {
+                let next = next?;
+                place.fit(memory(granted, fetched + size_of_all(&next)))?;
+                (reading.await?, next)
+            }
         };
     }
     let (decoder, _) = lookup.find(finder.schema_ids()).await;
@@ -89,6 +102,15 @@ pub(crate) async fn scan(
     let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };
     let Finder { records, bytes, skipped, .. } = finder;
     Ok(ScanResult { hits, unread, stopped, records, bytes, skipped, unreachable })
+}
+
+fn size_of_all(pieces: &[RecordRange]) -> usize {
+    pieces.iter().filter_map(|piece| piece.batches.as_ref()).map(bytes::Bytes::len).sum()
+}
+
+/// The memory of a scan that holds `fetched` bytes of batches. Half of the `granted` memory is for those.
+const fn memory(granted: usize, fetched: usize) -> usize {
+    granted + fetched.saturating_sub(granted / 2)
 }
 
 /// Reads `pieces` on a worker, and looks up the schemas that the filter needs for them.
@@ -119,6 +141,11 @@ fn likely(key: Option<&[u8]>, partitions: i32) -> Vec<i32> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn only_batches_above_the_steps_cost_more_memory() {
+        assert_eq!([0, 200, 5_000].map(|fetched| super::memory(600, fetched)), [600, 600, 5_300]);
+    }
+
     #[test]
     fn a_key_is_sought_first_where_common_clients_put_it() {
         // The CRC-32 of these digits is 0xCBF43926, the check value of that algorithm.
