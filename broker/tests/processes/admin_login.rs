@@ -163,7 +163,12 @@ fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
             let path =
                 path.replace("{folder}/{file}", "shared/api.js").replace("{subject}", name).replace("{version}", "1");
             let takes_body = document["paths"][template][method.to_lowercase()].get("requestBody").is_some();
-            let body = if template.contains("/queues") || !takes_body { json!({}) } else { json!({"name": name}) };
+            let body = match template.strip_prefix("/api/v1/queues/{id}") {
+                Some("/acknowledge") => json!({"receipt": "x", "outcome": "accept"}),
+                Some("/renew") => json!({"receipt": "x"}),
+                None if takes_body => json!({"name": name}),
+                _ => json!({}),
+            };
             client.send(&method, &path.replace("{number}", "1").replace("/keys/", "/keys/a/b"), &body)
         };
         let expected = match (&*method, template.trim_start_matches("/api/v1")) {

@@ -11,6 +11,7 @@ pub mod executor;
 pub mod fetcher;
 pub mod host;
 pub mod job;
+mod marks;
 pub mod mutation;
 pub mod plan;
 pub mod promotion;

@@ -12,6 +12,7 @@ use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord, RecordFields, RecordIter};
 use millrace_replica::MAX_BATCH;
+pub use millrace_replica::redriven::REDRIVE_SEQUENCE;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{Offset, Principal, ScramMechanism, Timestamp, TopicPartition};
 
@@ -20,9 +21,6 @@ pub const HEADERS: &str = "__dlq.errors.";
 
 /// The header of a redriven job that names its queue.
 pub const REDRIVE_GROUP: &str = "__redrive.group";
-/// The base sequence of a batch of redriven jobs, which has no producer id. It spares leaders a look into all other
-/// batches, and a record whose producer has merely copied the headers of such a job still reaches every group.
-pub const REDRIVE_SEQUENCE: i32 = 0x5244_5256;
 
 /// A batch takes no further dead letter above this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -242,8 +240,21 @@ struct BatchDraft {
 mod tests {
     use millrace_types::acl::Permission;
 
+    use millrace_replica::redriven::{REDRIVE_PRODUCER, is_redriven};
+
     use super::*;
     use crate::testing::World;
+
+    #[test]
+    fn the_mark_of_a_return_counts_only_with_its_producer() {
+        for (producer, expected) in [(7, true), (8, false), (-1, false)] {
+            let mut batch = BatchBuilder::new(0, Codec::None).producer(producer, 0, 0);
+            let headers = std::iter::once((REDRIVE_PRODUCER, Some(&b"7"[..])));
+            batch.append(0, &RecordFields { key: None, value: None, headers });
+            let batch = batch.build().unwrap();
+            assert_eq!(is_redriven(&BatchHeader::parse(&batch).unwrap(), &batch), expected);
+        }
+    }
 
     #[test]
     fn a_signature_without_its_groups_meets_the_denials_of_all_groups() {

@@ -75,8 +75,7 @@ fn lengths(configs: &BTreeMap<String, String>) -> BTreeMap<&str, usize> {
 }
 
 fn places(group: &str, lengths: &BTreeMap<&str, usize>) -> usize {
-    let bytes: usize = lengths.iter().map(|(key, length)| 32 + key.len() + length).sum();
-    if bytes == 0 { 0 } else { (group.len() + bytes).div_ceil(512) }
+    Image::group_config_places(group, lengths.iter().map(|(key, length)| key.len() + length))
 }
 
 fn growth(image: &Image, group: &str, operation: &ConfigOperation) -> usize {

@@ -61,6 +61,7 @@ mod members;
 mod memory;
 pub mod mutation;
 mod queues;
+pub mod redriven;
 mod reopening;
 mod replica;
 mod requests;

@@ -77,9 +77,9 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
 
 /// Returns the queues of a topic. A mirror needs none, since its source has asked them.
 fn queues(topic: &TopicSettings) -> Option<Arc<QueueConfig>> {
-    // Retention keeps a whole segment, whatever its limit is.
-    let retained = (topic.delete && topic.retention_bytes >= 0)
-        .then(|| topic.retention_bytes.unsigned_abs().max(u64::try_from(topic.segment_bytes).unwrap_or(0)));
+    // A tight limit is meant for old records, and should not refuse an ordinary burst of jobs.
+    let retained =
+        (topic.delete && topic.retention_bytes >= 0).then(|| topic.retention_bytes.unsigned_abs().max(1 << 30));
     let max_bytes = topic.queue_max_bytes.or(retained).unwrap_or(QUEUE_MAX_BYTES);
     let has_jobs = !topic.queues.is_empty() && topic.origin != Origin::Mirror;
     has_jobs.then(|| Arc::new(QueueConfig { names: topic.queues.clone(), max_bytes }))

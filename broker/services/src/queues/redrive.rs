@@ -82,6 +82,14 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn job(&self, dead_letter: &OwnedRecord) -> Result<Found, ServiceError> {
+        if let Some(offset) = dead_letter.about("returned.offset").filter(|_| dead_letter.about("offset").is_none()) {
+            let text = format!(
+                "letter {} has no copy of its job, and its offset {offset} is that of the cluster which has returned \
+                 it; send the job by hand",
+                dead_letter.offset
+            );
+            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
+        }
         let image = self.caller.node.directory.image();
         let origin = || {
             let (topic, number) =

@@ -14,7 +14,7 @@ fn a_backlog_is_kept_and_stops_producers_until_it_is_finished() {
     let broker = Broker::start(directory.path(), &settings);
     let shell = Shell(broker.address.to_string());
     shell.run("queue create jobs --partitions 1", 0);
-    shell.run("topic alter jobs --config segment.bytes=1048576", 0);
+    shell.run("topic alter jobs --config segment.bytes=1048576 --config queue.max.bytes=1048576", 0);
     let send = |bytes| {
         runtime().block_on(async {
             let producer = Producer::connect(ProducerConfig::new(&shell.0)).await.expect("connected");

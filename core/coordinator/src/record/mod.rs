@@ -7,7 +7,7 @@
 //! key 0, 1  group: string, topic: string, partition: int32           value: OffsetValue  versions 0 to 4
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
-//! key 10, 11, 1000  share groups (KIP-932)                           see `share/record.rs`
+//! key 10, 11, 1000, 1001, 1003  share groups (KIP-932)               see `share/record.rs`
 //! key 1002  topic: string                                            see `shard/topic_ids.rs`
 //! others    streams groups                                           skipped
 //! ```

@@ -115,7 +115,8 @@ impl Delivery {
             }
         }
         spans.extend(self.runs.iter().map(span_of_run));
-        spans.extend(self.queue.delayed.jobs().map(|job| single(job.offset, Place::Delayed, job.due, job.key)));
+        let delayed = &self.queue.delayed;
+        spans.extend(delayed.jobs().map(|job| single(job.offset, Place::Delayed, delayed.own_time(job), job.key)));
         spans.extend(self.queue.parked.within(0..=Offset::MAX).map(span_of_parked));
         spans.sort_by_key(|span| span.offsets.start);
         Deliveries { next: self.next, first_partitions: self.first_partitions.max(0), spans }
@@ -163,7 +164,7 @@ impl ShareGroup {
             let interim = Delivery { next: state.start(), leader, known_at: delivery.known_at, ..Delivery::default() };
             self.write(&ShareKey::Delivery(at), Some(interim.encode()), work);
             for number in std::mem::take(&mut delivery.queue.delayed.changed) {
-                self.write(&ShareKey::Page(at, number), delivery.queue.delayed.page(number).map(encode_page), work);
+                self.write(&ShareKey::Page(at, number), encode_page(&delivery.queue.delayed, number), work);
             }
             for number in std::mem::take(&mut delivery.queue.parked.moved) {
                 self.write(&ShareKey::Parked(at, number), delivery.queue.parked.encode(number), work);

@@ -334,7 +334,7 @@ fn write_state(
     out.records.push(Record { key: ShareKey::Delivery(partition).encode(group), value });
     out.records.extend(moved.iter().map(page));
     for number in pages {
-        let value = delivery.queue.delayed.page(number).map(encode_page);
+        let value = encode_page(&delivery.queue.delayed, number);
         out.records.push(Record { key: ShareKey::Page(partition, number).encode(group), value });
     }
     out.records.extend(changed.difference(&moved).filter(|number| **number >= ahead).map(page));

@@ -28,6 +28,9 @@ pub(super) struct DelayedRecords {
     ripe: BTreeSet<i64>,
     /// With order by key, the last job of each key. The due times of a key then ascend.
     last_of_key: Option<BTreeMap<u64, Offset>>,
+    /// For each page, the own times of the jobs that have inherited a later one from their key, by ascending offset.
+    own_times: BTreeMap<i64, Vec<(Offset, Timestamp)>>,
+    heir_count: usize,
     len: usize,
     /// For each page, the bits of the jobs that wait only for a delayed job of their key; and their total.
     followers: BTreeMap<i64, u64>,
@@ -74,11 +77,19 @@ impl DelayedRecords {
     /// The approximate memory.
     pub(super) fn bytes(&self) -> usize {
         let keys = self.last_of_key.as_ref().map_or(0, BTreeMap::len);
-        self.len * size_of::<Job>() + self.pages.len() * PAGE_BYTES + (keys + self.followers.len()) * KEY_BYTES
+        let jobs = self.len * size_of::<Job>() + self.heir_count * size_of::<(Offset, Timestamp)>();
+        jobs + self.pages.len() * PAGE_BYTES + (keys + self.followers.len() + 2 * self.own_times.len()) * KEY_BYTES
     }
 
     pub(super) fn page(&self, number: i64) -> Option<&[Job]> {
         self.pages.get(&number).map(Vec::as_slice)
+    }
+
+    /// The time that `job` has without its key. Only this one is stored, since its predecessor can be removed.
+    pub(super) fn own_time(&self, job: &Job) -> Timestamp {
+        let times = self.own_times.get(&(job.offset / PAGE));
+        let own = times.and_then(|times| times.get(times.binary_search_by_key(&job.offset, |it| it.0).ok()?));
+        own.map_or(job.due, |(_, due)| *due)
     }
 
     pub(super) fn first(&self) -> Option<Offset> {
@@ -115,8 +126,14 @@ impl DelayedRecords {
         self.len -= jobs.len();
         let result = change(&mut jobs);
         self.len += jobs.len();
+        let present = jobs.iter().fold(0_u64, |bits, job| bits | bit(job.offset));
+        if let Some(mut times) = self.own_times.remove(&number) {
+            self.heir_count -= times.extract_if(.., |(offset, _)| present & bit(*offset) == 0).count();
+            times.shrink_to_fit();
+            self.own_times.extend((!times.is_empty()).then_some((number, times)));
+        }
         if let Some(old) = self.followers.remove(&number) {
-            let kept = old & jobs.iter().fold(0, |bits, job| bits | bit(job.offset));
+            let kept = old & present;
             self.follower_count -= (old ^ kept).count_ones() as usize;
             self.followers.extend((kept != 0).then_some((number, kept)));
         }
@@ -132,6 +149,10 @@ impl DelayedRecords {
     /// Adds a job behind all others.
     pub(super) fn push(&mut self, job: Job) {
         let due = self.due_of_key(job.key).map_or(job.due, |due| due.max(job.due));
+        if due > job.due {
+            self.own_times.entry(job.offset / PAGE).or_default().push((job.offset, job.due));
+            self.heir_count += 1;
+        }
         if let Some(keys) = self.last_of_key.as_mut().filter(|_| job.key != Job::NO_KEY) {
             keys.insert(job.key, job.offset);
         }
@@ -165,10 +186,14 @@ impl DelayedRecords {
 
     /// Removes the jobs below `start`.
     pub(super) fn remove_below(&mut self, start: Offset) {
+        let before = self.len;
         while let Some(first) = self.first().filter(|first| *first < start) {
             let gone: Vec<Job> =
                 self.change(first / PAGE, |jobs| jobs.extract_if(.., |job| job.offset < start).collect());
             self.forget_keys(&gone);
+        }
+        if self.len < before && (self.heir_count > 0 || self.follower_count > 0) {
+            self.set_ordered(self.last_of_key.is_some());
         }
     }
 
@@ -181,23 +206,31 @@ impl DelayedRecords {
         }
     }
 
-    /// Builds or drops the index of keys. Jobs that were delayed without order by key then get ascending times.
+    /// Builds or drops the index of keys, and derives the inherited times anew. No page needs a record for that.
     pub(super) fn set_ordered(&mut self, is_ordered: bool) {
-        self.last_of_key = is_ordered.then(BTreeMap::new);
-        let numbers: Vec<i64> = self.pages.keys().copied().filter(|_| is_ordered).collect();
+        let changed = std::mem::take(&mut self.changed);
+        let numbers: Vec<i64> =
+            self.pages.keys().copied().filter(|number| is_ordered || self.own_times.contains_key(number)).collect();
+        (self.followers, self.follower_count) = (BTreeMap::new(), 0);
+        let mut last: BTreeMap<u64, (Offset, Timestamp)> = BTreeMap::new();
         for number in numbers {
-            for (at, job) in self.page(number).unwrap_or_default().to_vec().into_iter().enumerate() {
-                // A job's own time is not stored if it has inherited a later one.
-                if self.due_of_key(job.key) == Some(job.due) {
+            let (mut jobs, mut times) = (self.page(number).unwrap_or_default().to_vec(), Vec::new());
+            for job in &mut jobs {
+                job.due = self.own_time(job);
+                if let Some(&(_, due)) = last.get(&job.key).filter(|(_, due)| *due >= job.due) {
                     self.mark_follower(job.offset);
+                    times.extend((due > job.due).then_some((job.offset, job.due)));
+                    job.due = due;
                 }
-                if let Some(due) = self.due_of_key(job.key).filter(|due| *due > job.due) {
-                    self.change(number, |jobs| jobs.get_mut(at).into_iter().for_each(|job| job.due = due));
-                }
-                if let Some(keys) = self.last_of_key.as_mut().filter(|_| job.key != Job::NO_KEY) {
-                    keys.insert(job.key, job.offset);
+                if is_ordered && job.key != Job::NO_KEY {
+                    last.insert(job.key, (job.offset, job.due));
                 }
             }
+            self.heir_count += times.len();
+            self.heir_count -= self.own_times.insert(number, times).map_or(0, |old| old.len());
+            self.change(number, |old| *old = jobs);
         }
+        self.last_of_key = is_ordered.then(|| last.into_iter().map(|(key, (offset, _))| (key, offset)).collect());
+        self.changed = changed;
     }
 }

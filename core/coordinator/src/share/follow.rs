@@ -76,6 +76,10 @@ impl Delivery {
             self.edit(&[0..=request.log_start - 1], |run, _| run.removed(rules));
             self.queue.delayed.remove_below(request.log_start);
             self.pass(request.log_start);
+            if self.finished() > finished {
+                // The time may be that of a removed job.
+                self.queue.lacks_memory = None;
+            }
             self.count_lost(finished, rules);
         }
         if let Some(lost) = self.queue.keys.as_ref().and_then(|keys| keys.lost.filter(|at| *at == keys.known_to)) {
@@ -96,7 +100,7 @@ impl Delivery {
     /// its locks end, and their deliveries do not count. In a queue they stay until their workers call the new leader.
     pub(super) fn replace_leader(&mut self, leader: Leader, rules: &Rules) {
         let is_other = leader.epoch != self.leader.epoch || self.leader.process.is_some();
-        if is_other && rules.settings.is_queue && self.leader.epoch != 0 {
+        if is_other && rules.settings.is_queue && (self.leader.epoch != 0 || rules.awaits_lost_workers()) {
             self.locks_mut().filter(|lock| !lock.is_confirmed()).for_each(|lock| lock.response = None);
         } else if is_other {
             self.take_back(|_| true, |lock| rules.awaits_lost_workers().then(|| rules.hold_until(lock.until)));

@@ -108,7 +108,8 @@ impl ShareGroups {
     /// Compares an import with the start offset and the deliveries of the group `id` in a partition.
     pub(crate) fn find(&self, id: &str, at: TopicPartition, start: Offset, state: &str) -> ExistingOffset {
         self.groups.get(id).and_then(|group| group.partitions.get(&at)).map_or(ExistingOffset::Nothing, |delivery| {
-            let is_equal = delivery.start() == start && (state.is_empty() || delivery.export().encode() == state);
+            let is_equal =
+                delivery.start() == start && (carried(state).is_none() || delivery.export().encode() == state);
             delivery
                 .leader
                 .imported_in

@@ -268,7 +268,7 @@ impl Delivery {
                 return Some(run);
             }
             remember(&mut spared, offsets);
-            let hold = rules.backoff(run.count).filter(|_| pauses.get(at) == Some(&true));
+            let hold = rules.backoff(run.count - 1).filter(|_| pauses.get(at) == Some(&true));
             Some(RecordRun { count: (run.count - 1).max(0), lock: None, hold, ..run })
         });
         let start = self.start();

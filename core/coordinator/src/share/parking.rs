@@ -144,15 +144,17 @@ impl Delivery {
 
     /// Lets no back-off last longer from now on than the `pause` for its delivery count.
     pub(super) fn shorten_backoffs(&mut self, rules: &Rules, pause: impl Fn(i16) -> Duration) {
+        let held_until = self.queue.held_until;
         let latest = |job: &ParkedJob| {
             rules.now.wall.saturating_add(Timestamp::try_from(pause(job.count).as_millis()).unwrap_or(Timestamp::MAX))
         };
         let (parked, all) = (&mut self.queue.parked, 0..=Offset::MAX);
-        let pages = parked.edit(&all, |job| job.due > latest(job), |job| Some(ParkedJob { due: latest(&job), ..job }));
+        let is_late = |job: &ParkedJob| job.due > latest(job).max(held_until);
+        let pages = parked.edit(&all, is_late, |job| Some(ParkedJob { due: latest(&job), ..job }));
         parked.changed.extend(pages);
         self.edit(&[all], |run, _| {
             let end = rules.now.instant.after(pause(run.count));
-            let is_later = run.count > 0 && matches!(run.hold, Some(RecordState::Backoff(until, _)) if until > end);
+            let is_later = matches!(run.hold, Some(RecordState::Backoff(at, due)) if at > end && due > held_until);
             Some(if is_later { RecordRun { hold: Some(rules.hold_until(end)), ..run } } else { run })
         });
     }

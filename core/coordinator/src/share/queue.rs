@@ -73,6 +73,8 @@ pub(super) struct Queue {
     pub(super) is_turn_of_new_jobs: bool,
     /// The first and the longest back-off that the waiting jobs were last compared with.
     pub(super) backoffs: Option<(Duration, Duration)>,
+    /// Back-offs that end by this time may stand for locks (queues Q7). Only groups below feature level 4 make those.
+    pub(super) held_until: Timestamp,
     /// The time of the last delivery.
     pub(super) served_at: Instant,
     /// The last fetch that has left a worker without any job.
@@ -180,6 +182,10 @@ impl Delivery {
                 self.queue.keys = Some(keys);
                 self.index_parked();
             }
+        }
+        if !rules.settings.is_queue && rules.awaits_lost_workers() {
+            let lock = Timestamp::try_from(rules.settings.lock_duration.as_millis()).unwrap_or(Timestamp::MAX);
+            self.queue.held_until = rules.now.wall.saturating_add(lock);
         }
         let backoffs = Some((rules.settings.backoff, rules.settings.max_backoff));
         if rules.settings.is_queue && self.queue.backoffs != backoffs && is_current(rules.version, self) {

@@ -16,7 +16,7 @@
 //!                                               lost jobs int64 only if there are any
 //!                                        tag 2: [leader epoch int32, its nonce int32]
 //! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
-//! key 1002  as key 1001                  value: [offset - 64 * page int8, delivery count int16, hash of the key int64,
+//! key 1003  as key 1001                  value: [offset - 64 * page int8, delivery count int16, hash of the key int64,
 //!                                               hold int64 as in tag 1, or -3 if the job waits for its key],
 //!                                               bits of the surplus jobs int64, their earliest due time int64
 //! ```
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
-use super::delayed::PAGE;
+use super::delayed::{DelayedRecords, PAGE};
 use super::delivery::{Cause, Delivery, Lock, RecordRun, RecordState, Response};
 use super::leader::Leader;
 use super::locks::Custody;
@@ -43,7 +43,7 @@ const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
 const DELIVERY: i16 = 1_000;
 const DELAYED_PAGE: i16 = 1_001;
-const PARKED_PAGE: i16 = 1_002;
+const PARKED_PAGE: i16 = 1_003;
 
 /// The holds that have no time.
 const REJECTED: i64 = -1;
@@ -202,15 +202,16 @@ pub(super) fn decode_page(number: i64, bytes: &[u8]) -> Result<Vec<Job>, FormatE
     decode(bytes, "ShareDelayedValue", |reader| read_all(reader, 17, "jobs", job))
 }
 
-pub(super) fn encode_page(jobs: &[Job]) -> Bytes {
-    encode(|writer| {
+pub(super) fn encode_page(delayed: &DelayedRecords, number: i64) -> Option<Bytes> {
+    let jobs = delayed.page(number)?;
+    Some(encode(|writer| {
         writer.count(jobs.len());
         for job in jobs {
             writer.int8(i8::try_from(job.offset % PAGE).unwrap_or(0));
-            writer.int64(job.due);
+            writer.int64(delayed.own_time(job));
             writer.int64(job.key.cast_signed());
         }
-    })
+    }))
 }
 
 /// A member's client and subscription.

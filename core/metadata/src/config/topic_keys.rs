@@ -168,7 +168,7 @@ keys! {
         "Whether the topic refuses changes that would drop jobs of a queue or break their order. False forces them.");
     QUEUE_MAX_BYTES: i64 = key("queue.max.bytes", long(-1, -1),
         "Size of a partition from its oldest unfinished job on, above which producers are refused; -1 for \
-         retention.bytes but at least segment.bytes, or for 10 GiB without that limit.").unit(Unit::Bytes);
+         retention.bytes but at least 1 GiB, or for 10 GiB without that limit.").unit(Unit::Bytes);
     QUEUE_NAMES: Vec<String> = key("queue.names", Kind::List("", Valid::Any),
         "The queues whose jobs the topic holds, so that retention spares unfinished ones. Commas, blanks and percent \
          signs in a name are percent-encoded. The brokers maintain the key, and describe its value as a default.");

@@ -28,6 +28,13 @@ impl BrokerConfig {
 }
 
 impl Image {
+    /// The places that the configuration of the group `name` takes, by the `lengths` of its keys with their values.
+    #[must_use]
+    pub fn group_config_places(name: &str, lengths: impl Iterator<Item = usize>) -> usize {
+        let bytes: usize = lengths.map(|length| 32 + length).sum();
+        if bytes == 0 { 0 } else { (name.len() + bytes).div_ceil(512) }
+    }
+
     /// The owner with the most configurations of groups, if it has hardly any room for more.
     #[must_use]
     pub fn owner_without_room_for_group_configs(&self) -> Option<Owner> {
@@ -44,8 +51,7 @@ pub(super) struct Places {
 
 /// The places of one configuration.
 fn places_of(name: &str, configs: &Configs) -> usize {
-    let bytes: usize = configs.iter().map(|(key, value)| 32 + key.len() + value.len()).sum();
-    if bytes == 0 { 0 } else { (name.len() + bytes).div_ceil(512) }
+    Image::group_config_places(name, configs.iter().map(|(key, value)| key.len() + value.len()))
 }
 
 impl Places {

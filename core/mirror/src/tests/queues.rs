@@ -35,6 +35,7 @@ impl Brokers for Source<'_> {
         }
         Box::pin(self.0.kafka.ask(to, request).map(move |mut answer| {
             match &mut answer {
+                Ok(ResponseKind::ListGroups(list)) if self.1.get() == Some(false) => list.groups.clear(),
                 Ok(ResponseKind::ListGroups(list)) => list.groups[0].protocol_type = text("share"),
                 Ok(ResponseKind::DescribeConfigs(all)) => {
                     for row in all.results.iter_mut().filter(|row| row.resource_name.as_str() == "g") {

@@ -280,9 +280,7 @@ impl Jobs {
             }
             past.has_lapsed = true;
         }
-        // A new coordinator compares each back-off with the pause for the job's count, which a close can lower.
-        let is_recomputed = !own.is_calm && matches!(new.hold, Some(Hold::Backoff(_)));
-        let may_hurry = resets || hurries || past.is_deleted || is_recomputed;
+        let may_hurry = resets || hurries || past.is_deleted;
         if !may_hurry && matches!(old.hold, Some(Hold::Backoff(end)) if end > now.wall) {
             return Err(("early", "leaves its back-off before the end"));
         }

@@ -19,7 +19,7 @@ const DELIVERY: i16 = 1_000;
 /// The record type of a page of delayed jobs.
 const DELAYED: i16 = 1_001;
 /// The record type of a page of parked jobs.
-const PARKED: i16 = 1_002;
+const PARKED: i16 = 1_003;
 
 /// A record in flight.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::queues::Queue;
-use super::stage::{ACCEPT, PARTITION, RELEASE};
+use super::stage::{ACCEPT, PARTITION, RELEASE, plain};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
@@ -101,6 +101,54 @@ fn purged_jobs_stay_away_also_behind_a_new_leader_and_deleted_ones_count_as_lost
     assert_eq!(queue.fetch("a", 500), [8]);
     queue.stage.restart();
     assert_eq!(queue.counts().lost, 3);
+}
+
+#[test]
+fn a_job_gets_its_own_time_back_without_its_predecessor_or_the_order() {
+    let events: [fn(&mut Queue); 3] = [
+        |queue| queue.log_start = 1,
+        |queue| queue.command(&ShareCall::Purge { ends: [(PARTITION, 1)].into(), epochs: [(PARTITION, 1)].into() }),
+        |queue| {
+            queue.stage.config.share.is_ordered = false;
+            queue.stage.restart();
+        },
+    ];
+    for event in events {
+        let mut queue = Queue::paced([(1, 9_000), (1, 0), (1, 500)], |it| it.is_ordered = true);
+        assert_eq!(queue.fetch("a", 500), []);
+        queue.stage.restart();
+        assert_eq!(queue.fetch("a", 500), []);
+        event(&mut queue);
+        for (pause, jobs) in [(0, vec![1]), (499, vec![]), (1, vec![2])] {
+            queue.pass(pause);
+            assert_eq!(queue.round(ACCEPT, |_| 0), jobs);
+        }
+    }
+}
+
+#[test]
+fn the_command_ends_the_back_off_that_a_close_has_left() {
+    let mut queue = Queue::paced([(1, 0); 2], |it| it.is_ordered = true);
+    assert_eq!([queue.round(ACCEPT, |_| 1), queue.fetch("a", 500)], [[0], [1]]);
+    let acknowledgements = vec![Acknowledgement { offsets: 1..=1, ack: RELEASE }];
+    queue.stage.call("a", 0, true, PartitionExchange { acknowledgements, ..plain() });
+    assert_eq!(queue.fetch("b", 500), []);
+    queue.command(&ShareCall::RetryNow);
+    assert_eq!(queue.fetch("b", 500), [1]);
+}
+
+#[test]
+fn the_command_frees_no_job_that_may_still_run() {
+    for is_queue in [false, true] {
+        let mut queue = Queue::paced([(1, 0)], |it| (it.is_ordered, it.is_queue) = (true, is_queue));
+        assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+        queue.pass(1_000);
+        assert_eq!(queue.fetch("a", 500), [0]);
+        queue.stage.epochs.push((2, 1));
+        assert_eq!(queue.fetch("b", 500), []);
+        queue.command(&ShareCall::RetryNow);
+        assert_eq!(queue.fetch("b", 500), []);
+    }
 }
 
 #[test]

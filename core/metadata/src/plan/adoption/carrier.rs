@@ -9,7 +9,8 @@ use super::mirrors;
 use super::own_settings::{of_link, replication_factor, why_own, with_own_keys};
 use crate::adoption::MirrorTopic;
 use crate::config::{
-    CLEANUP_POLICY, DELETE_RETENTION_MS, Key, MIN_INSYNC_REPLICAS, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+    CLEANUP_POLICY, DELETE_RETENTION_MS, DELIVERY_MODE, Key, MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS,
+    RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
 };
 use crate::image::Image;
 use crate::outcome::Outcome;
@@ -74,6 +75,10 @@ impl<'a> SettingsCopier<'a> {
         // The checks of a topic that a recopy would replace say nothing about its successor.
         if (mirror.is_some() || self.image.topic(name).is_none()) && check(&carried.configs).is_err() {
             carried.drop_conflicts(mirror, check);
+        }
+        // The mirror will pin this default, and would otherwise differ for ever.
+        if carried.configs.get(DELIVERY_MODE.name).is_some_and(|mode| mode == "scheduled") {
+            carried.configs.insert(MESSAGE_TIMESTAMP_TYPE.name.to_owned(), "CreateTime".to_owned());
         }
         carried
     }

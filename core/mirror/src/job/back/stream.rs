@@ -7,6 +7,7 @@ use millrace_ask::{Failure, LeaderClient, RetryBudget};
 use millrace_metadata::adoption::Returned;
 use millrace_protocol::conditional::is_condition;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
+use millrace_replica::redriven::{REDRIVE_PRODUCER, is_redriven};
 use millrace_types::acl::Operation;
 use millrace_types::{Offset, ProducerId};
 
@@ -16,6 +17,7 @@ use crate::error::{Error, Result};
 use crate::job::context::{Partition, Progress, distance};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
+use crate::marks::returned_name;
 use crate::readiness::{CheckResults, Condition, Step};
 use crate::source::{End, explain};
 
@@ -104,10 +106,15 @@ impl<'a> Stream<'a> {
         let (Returned { upto, source_end, .. }, end) = (self.note, self.reader.unread.end);
         let (mut builder, mut codec, mut full_at) = (BatchBuilder::with_capacity(0), Codec::None, None);
         let has_conditions = self.partition.topic.settings.conditional_bytes.is_some();
+        let (id, mut is_marked) = (self.note.producer.unwrap_or(producer).to_string(), false);
         while full_at.is_none()
             && let Some(batch) = self.reader.peek().await?
         {
+            let mark = is_redriven(&batch.header, &batch.bytes).then_some((REDRIVE_PRODUCER, Some(id.as_bytes())));
+            // The first record names the queue of a whole batch.
+            let stays_apart = builder.records() > 0 && (is_marked || mark.is_some());
             if builder.records() == 0 {
+                is_marked = mark.is_some();
                 codec = batch.header.codec().unwrap_or(Codec::None);
             }
             self.reader.records(&batch, |offset, record| {
@@ -115,13 +122,13 @@ impl<'a> Stream<'a> {
                     return;
                 }
                 let headers = record.headers().into_iter().flatten().flatten();
-                let headers = headers.map(|(name, value)| (name.unwrap_or_default(), value));
-                let headers = headers.filter(|(name, _)| !has_conditions || !is_condition(name));
+                let headers = headers.map(|(name, value)| (returned_name(record, name.unwrap_or_default()), value));
+                let headers = headers.filter(|(name, _)| !has_conditions || !is_condition(name)).chain(mark);
                 let fields = RecordFields { key: record.key, value: record.value, headers };
                 while let Some(position) = self.waiting.pop_if(|position| position.offset <= offset) {
                     self.due.push(Position { offset: source_end + i64::from(builder.records()), ..position });
                 }
-                if builder.records() > 0 && builder.size() + fields.max_size() > self.batch_bytes {
+                if stays_apart || (builder.records() > 0 && builder.size() + fields.max_size() > self.batch_bytes) {
                     full_at = Some(offset);
                 } else {
                     builder.append(batch.header.timestamp_of(record), &fields);
@@ -143,6 +150,7 @@ impl<'a> Stream<'a> {
         }
         self.note.sending = Some((full_at.unwrap_or(end), offset));
         let sequence = i32::try_from((source_end - self.cut) & i64::from(i32::MAX)).unwrap_or(0);
+        let codec = if is_marked && builder.size() <= self.batch_bytes { Codec::None } else { codec };
         let mut sealed = builder.seal(codec).map_err(|error| Error::refused(format!("{}: {error}", self.partition)))?;
         Ok((offset > source_end).then(|| sealed.stamp(*self.note.producer.get_or_insert(producer), 0, sequence)))
     }

@@ -2,6 +2,8 @@
 
 use kafka_protocol::messages::RequestKind;
 use millrace_fake::Fault;
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields};
+use millrace_replica::redriven::{REDRIVE_PRODUCER, REDRIVE_SEQUENCE, is_redriven};
 
 use super::world::{World, remove, script, write};
 use crate::job::give_back;
@@ -127,4 +129,21 @@ fn stray_and_deleted_records_stop_a_return_unless_they_are_waived() {
         world.waived.push(condition);
     }
     assert_eq!(result(&world).0, "a1 b1 x1 d1 f1 c2 g- h1 i1 j1");
+}
+
+#[test]
+fn a_redriven_job_keeps_its_mark_and_a_bare_letter_names_no_offset() {
+    let mut world = World::new("delete", "a1 b1", "a1 b1", Some(2));
+    for (name, sequence) in [(&b"__dlq.errors.offset"[..], -1), (&b"q"[..], REDRIVE_SEQUENCE), (REDRIVE_PRODUCER, -1)] {
+        let mut batch = BatchBuilder::new(0, Codec::None).producer(-1, -1, sequence);
+        batch.append(0, &RecordFields { key: None, value: None, headers: std::iter::once((name, Some(&b"x"[..]))) });
+        world.ours.get_mut().log("t", 0).append(&batch.build().unwrap());
+    }
+    assert_eq!(world.run(give_back), Some(Ok(())));
+    let mut found = Vec::new();
+    for bytes in world.theirs.get_mut().log("t", 0).batches.values().skip(2) {
+        let is_renamed = String::from_utf8_lossy(bytes).contains("returned.offset");
+        found.push((is_renamed, is_redriven(&BatchHeader::parse(bytes).unwrap(), bytes)));
+    }
+    assert_eq!(found, [(true, false), (false, true), (false, false)]);
 }

@@ -9,6 +9,7 @@ use millrace_metadata::Image;
 use millrace_metadata::config::{GroupKey, SHARE_AUTO_OFFSET_RESET, SHARE_ISOLATION_LEVEL, by_duration};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
+use millrace_replica::redriven::is_redriven;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
 use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
@@ -16,7 +17,7 @@ use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
 use super::part::Part;
 use super::planned::first_plan;
 use super::records::batches;
-use crate::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
+use crate::dead_letters::REDRIVE_GROUP;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
@@ -243,7 +244,7 @@ impl Offers {
     /// Whether the redrive of another queue has appended `batch` (queues Q17). This group has had the original jobs.
     #[mutation(RedriveToAllGroups => false)]
     fn is_for_other_queue(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
-        if header.has_producer() || header.base_sequence != REDRIVE_SEQUENCE {
+        if !is_redriven(header, batch) {
             return false;
         }
         let plain = header.plain_records(batch, RecordIter::max_decompressed());

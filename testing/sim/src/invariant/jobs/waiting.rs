@@ -59,11 +59,10 @@ impl Jobs {
             Some(Hold::Backoff(end)) => end <= wall,
             Some(Hold::Delayed) | None => state.holder.is_none() && job.plan.due <= wall,
         });
-        // The coordinator lacks the keys of jobs from a time without order. A job keeps the due time that it has
-        // inherited, also if the operator deletes its predecessor.
+        // The coordinator lacks the keys of jobs from a time without order.
         let blocks = |other: &Job| {
             let shares_key = self.exceptions.was_reordered || (self.own.is_ordered && other.plan.key == job.plan.key);
-            shares_key && other.precedes(job) && (other.state.is_some() || other.plan.due > wall)
+            shares_key && other.precedes(job) && other.state.is_some()
         };
         let locked = self.all.values().filter(|other| other.partition == job.partition && other.holder().is_some());
         is_due && !job.past.is_deleted && !self.all.values().any(blocks) && locked.count() < MAX_LOCKS
