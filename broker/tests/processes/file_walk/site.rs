@@ -147,7 +147,7 @@ fn commit_on_any(places: &Joined, group: &str) {
     use kafka_protocol::messages::FindCoordinatorRequest;
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![crate::common::text(group)]);
     let coordinator = until("a coordinator", || {
-        let found = places.broker(1).connect().call(&request, 4).coordinators.pop()?;
+        let found = places.broker(1).connect().try_call(&request, 4)?.coordinators.pop()?;
         let is_it =
             |place: &usize| found.error_code == 0 && i32::from(places.broker(*place).address.port()) == found.port;
         places.running().into_iter().find(is_it)
