@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
+from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from adoption_clients import admin
@@ -131,6 +132,46 @@ def peers(options: argparse.Namespace) -> str:
     return f"{text}; ratios {' and '.join(f'{own / other:.2f}' for other in others)}"
 
 
+def earlier(options: argparse.Namespace) -> str:
+    """The load of `peers` beside another binary, by default the same one."""
+    flag = "-jobs=300000"
+    with Cluster(options.binary, 1) as here, Cluster(options.earlier or options.binary, 1) as there:
+        runs = {"this": lambda: ours(here, [], flag), "earlier": lambda: ours(there, [], flag)}
+        (own, other), text = medians(options, runs)
+    return f"{text}; ratio {own / other:.2f}"
+
+
+def failing(options: argparse.Namespace) -> str:
+    """Healthy jobs behind 100,000 that have failed and are retried, with one worker and a budget of 128 MiB."""
+    count, failed, waits, sent, peak = 100_000, set[int | None](), list[float](), 0.0, 0.0
+    with Cluster(options.binary, 1, settings=["memory.budget.bytes=128MiB"]) as here:
+        here.run("queue", "create", "jobs")
+        producer = Producer({"bootstrap.servers": here.bootstrap})
+        for _ in range(count):
+            producer.produce("jobs", b"fails")
+        assert producer.flush(60) == 0
+        worker = ShareConsumer(
+            {"bootstrap.servers": here.bootstrap, "group.id": "jobs", "share.acknowledgement.mode": "explicit"}
+        )
+        worker.subscribe(["jobs"])
+        deadline = time.monotonic() + 120
+        while len(waits) < 500:
+            assert time.monotonic() < deadline, f"{len(failed)} jobs have failed, and {len(waits)} are done"
+            if len(failed) == count and not sent:
+                sent, peak = time.monotonic(), max(peak, anonymous_mib(here))
+                producer.produce("jobs", b"healthy")
+            for job in worker.poll(0.1):
+                if job.value() == b"fails":
+                    failed.add(job.offset())
+                    worker.acknowledge(job, AcknowledgeType.RELEASE)
+                else:
+                    waits, sent = [*waits, time.monotonic() - sent], 0.0
+                    worker.acknowledge(job, AcknowledgeType.ACCEPT)
+            worker.commit_sync()
+        worker.close()
+    return f"wait: p50 {statistics.median(waits) * 1000:.0f} ms, at most {max(waits) * 1000:.0f} ms; {peak:.0f} MiB"
+
+
 def due(options: argparse.Namespace) -> str:
     """1,000 jobs a second become due, in an order that is not that of the log. Three brokers."""
     with Cluster(options.binary) as here:
@@ -184,7 +225,7 @@ def one_key(options: argparse.Namespace) -> str:
 
 
 PARTS: dict[str, Callable[[argparse.Namespace], str]] = {
-    part.__name__.replace("_", "-"): part for part in (peers, due, keys, many_delayed, one_key)
+    part.__name__.replace("_", "-"): part for part in (peers, earlier, failing, due, keys, many_delayed, one_key)
 }
 
 
@@ -193,6 +234,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
     parser.add_argument("parts", nargs="*", default=list(PARTS), help=", ".join(PARTS))
+    parser.add_argument("--earlier", type=Path, help="the other binary of `earlier`")
     parser.add_argument("--reps", type=int, default=3)
     options = parser.parse_args()
     results = [run(name, options, PARTS) for name in options.parts]

@@ -29,6 +29,8 @@ const PACE_LIFETIME: Duration = Duration::from_secs(1);
 const STARVED_AFTER: Duration = Duration::from_secs(1);
 /// For how many lock durations a queue hands out jobs singly after one has outlasted a lock.
 const SLOW_LOCKS: u32 = 10;
+/// A buffer gets a lock's duration for so many of its jobs. Most clients acknowledge none before they have run all.
+const JOBS_PER_LOCK: u32 = 10;
 /// The time within which the leader of an idle worker calls again.
 const IDLE_CALLS: Duration = Duration::from_secs(10);
 
@@ -149,7 +151,11 @@ impl ShareGroup {
             |run: &RecordRun| run.lock.as_ref().is_some_and(|lock| &*lock.owner == owner && !lock.custody.has_handler);
         let counts = self.partitions.iter().map(|(at, delivery)| (*at, delivery.count(is_buffered)));
         let counts: Vec<(TopicPartition, i64)> = counts.filter(|(_, jobs)| *jobs > 0).collect();
-        if counts.iter().map(|(_, jobs)| *jobs).sum::<i64>() <= work.settings.concurrency {
+        let jobs: i64 = counts.iter().map(|(_, jobs)| *jobs).sum();
+        let needed =
+            work.settings.lock_duration.saturating_mul(u32::try_from(jobs).unwrap_or(u32::MAX)) / JOBS_PER_LOCK;
+        let may_work = self.members.get(owner).is_some_and(|it| it.pace.quiet_for(work.env.now.instant) < needed);
+        if jobs <= work.settings.concurrency || may_work {
             return;
         }
         self.note_slow_job(&work.rules());

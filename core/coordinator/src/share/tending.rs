@@ -17,6 +17,11 @@ use crate::response::share::{JobCounts, ShareResponse};
 impl ShareGroup {
     /// Answers a call with the counts of all partitions.
     pub(super) fn count_jobs(&self, token: u64, work: &mut ShareContext<'_, '_>) {
+        let counts = self.all_job_counts(work);
+        work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
+    }
+
+    fn all_job_counts(&self, work: &ShareContext<'_, '_>) -> Vec<JobCounts> {
         let runs = self.partitions.values().flat_map(|delivery| &delivery.runs);
         let busy: BTreeSet<&str> = runs.filter_map(|run| Some(&*run.lock.as_ref()?.owner)).collect();
         let holders = busy.iter().filter(|id| LeaseCall::is_holder(id)).count() as i64;
@@ -33,8 +38,7 @@ impl ShareGroup {
             let (workers, idle_workers) = (members.0 + others.0, members.1 + others.1);
             JobCounts { workers, idle_workers, ..delivery.job_counts(*at, &work.rules()) }
         };
-        let counts = self.partitions.iter().map(count).collect();
-        work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
+        self.partitions.iter().map(count).collect()
     }
 
     /// Removes the unfinished jobs below `ends`, and answers the call.
@@ -60,7 +64,7 @@ impl ShareGroup {
         self.count_jobs(token, work);
     }
 
-    /// Ends every back-off, and answers the call.
+    /// Ends every back-off, and answers the call. In the answer, only jobs that still pause count as retrying.
     pub(super) fn retry_now(&mut self, token: u64, work: &mut ShareContext<'_, '_>) {
         for delivery in self.partitions.values_mut() {
             delivery.shorten_backoffs(&work.rules(), |_| Duration::ZERO);
@@ -68,7 +72,14 @@ impl ShareGroup {
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
             self.store(partition, work);
         }
-        self.count_jobs(token, work);
+        let (mut counts, now) = (self.all_job_counts(work), work.env.now.wall);
+        for (counts, delivery) in counts.iter_mut().zip(self.partitions.values()) {
+            // Due retries stay parked until their portion has its turn.
+            let parked = delivery.queue.parked.within(0..=Offset::MAX);
+            let due = parked.filter(|job| job.awaits == Awaits::Retry && job.due <= now).count() as i64;
+            (counts.free, counts.retrying) = (counts.free + due, counts.retrying - due);
+        }
+        work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
     }
 }
 

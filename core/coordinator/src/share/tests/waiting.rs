@@ -88,6 +88,17 @@ fn a_back_off_ends_by_command_or_by_a_lower_setting() {
 }
 
 #[test]
+fn the_command_reports_all_ended_back_offs_and_not_only_the_first_portion() {
+    let mut queue = Queue::paced([(0, 0); 200], |it| it.backoff = Duration::from_secs(3_600));
+    while !queue.round(RELEASE, |_| 0).is_empty() {}
+    queue.stage.restart();
+    assert_eq!(queue.counts().retrying, 200);
+    let answer = queue.stage.share(ShareRequest::Call("g".into(), ShareCall::RetryNow));
+    let ShareResponse::Jobs(counts) = answer else { panic!() };
+    assert_eq!((counts[0].free, counts[0].retrying), (200, 0));
+}
+
+#[test]
 fn purged_jobs_stay_away_also_behind_a_new_leader_and_deleted_ones_count_as_lost() {
     let mut queue = Queue::paced([(1, 0), (1, 0), (2, 500)], |it| it.is_ordered = true);
     assert_eq!(queue.round(RELEASE, |_| 0), [0]);

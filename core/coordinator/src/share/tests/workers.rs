@@ -188,6 +188,21 @@ fn the_buffer_of_a_stuck_worker_goes_singly_to_an_idle_one() {
 }
 
 #[test]
+fn a_large_buffer_has_more_time() {
+    let mut queue = Queue::paced([(0, 0); 39], |_| {});
+    queue.round(ACCEPT, |_| 1);
+    assert_eq!(queue.fetch("a", 500).len(), 8);
+    assert_eq!(queue.stage.acknowledge("a", &[(1, 8, ACCEPT)]), ErrorCode::None);
+    assert_eq!(queue.fetch("a", 500).len(), 30);
+    let is_reclaimed = |_: &u32| {
+        queue.live(5);
+        !queue.stage.fetch("b", 500, offer(0, 39, &[0..=8, 9..=38])).is_empty()
+    };
+    let seconds = (5..200).step_by(5).find(is_reclaimed);
+    assert!(matches!(seconds, Some(90..=120)), "{seconds:?}");
+}
+
+#[test]
 fn broken_rules_for_workers_are_noticed() {
     assert_noticed(
         "broken_rules_for_workers_are_noticed",
