@@ -169,6 +169,7 @@ def failing(options: argparse.Namespace) -> str:
                     worker.acknowledge(job, AcknowledgeType.ACCEPT)
             worker.commit_sync()
         worker.close()
+        producer.flush(10)
     return f"wait: p50 {statistics.median(waits) * 1000:.0f} ms, at most {max(waits) * 1000:.0f} ms; {peak:.0f} MiB"
 
 

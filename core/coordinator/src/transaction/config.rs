@@ -57,6 +57,8 @@ pub struct TransactionPools {
     pub open: Pool,
     /// Known ids may overdraw `ids` until so many bytes are in use, so that new ids are refused first.
     pub(super) ceiling: usize,
+    /// The histories, counted again. They have this much even if the stored ids alone exceed the ceiling.
+    pub(super) histories: Pool,
 }
 
 impl TransactionPools {
@@ -67,6 +69,7 @@ impl TransactionPools {
             ids: pools.get(Kind::Transactions).sized(bytes / 4 * 3),
             open: pools.get(Kind::OpenTransactions).sized(bytes / 16 * 3),
             ceiling: bytes / 16 * 13,
+            histories: Pool::new(Kind::Transactions, bytes / 16),
         }
     }
 }

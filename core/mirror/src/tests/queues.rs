@@ -33,8 +33,10 @@ impl Brokers for Source<'_> {
             let response = DescribeShareGroupOffsetsResponse::default().with_groups(groups);
             return Box::pin(std::future::ready(Ok(ResponseKind::DescribeShareGroupOffsets(response))));
         }
+        let asks_no_topic = matches!(&request, RequestKind::Metadata(it) if it.topics == Some(Vec::new()));
         Box::pin(self.0.kafka.ask(to, request).map(move |mut answer| {
             match &mut answer {
+                Ok(ResponseKind::Metadata(all)) if asks_no_topic => all.topics.clear(),
                 Ok(ResponseKind::ListGroups(list)) if self.1.get() == Some(false) => list.groups.clear(),
                 Ok(ResponseKind::ListGroups(list)) => list.groups[0].protocol_type = text("share"),
                 Ok(ResponseKind::DescribeConfigs(all)) => {
@@ -65,6 +67,7 @@ fn a_queue_comes_and_goes_with_that_of_the_source() {
             world.kafka.borrow_mut().configure(&[("queue.names", names)]);
             world.pass(20).await;
             assert_eq!(world.image().is_queue("g"), is_queue);
+            assert_eq!(world.image().topic("t").unwrap().settings.queues.len(), usize::from(is_queue));
         }
     });
 }

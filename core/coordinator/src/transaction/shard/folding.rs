@@ -152,6 +152,7 @@ impl TransactionShard {
         let is_due = must_shrink(self.charges.ids.get(&id)?.account(), 1, folded.updated, now)
             && period(one.updated) == period(next.updated)
             && (!is_mixed || is_settled(folded.updated, now))
+            && ![one, next].iter().any(|stored| self.histories.has_offsets(stored.producer.id))
             && record::max_size(&id, &folded) <= self.config.max_record_bytes
             && self.number_before(upper, next.as_fold(upper.number).first, lower.number) == Some(lower.number);
         is_due.then_some(folded)

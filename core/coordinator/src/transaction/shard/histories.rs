@@ -11,6 +11,7 @@ use millrace_types::{InheritedTransaction, LogPlace, MarkerSpan, Now, ProducerId
 
 use super::TransactionShard;
 use super::folding::must_shrink;
+use super::requests::SHARED_TOPIC;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::transaction::Out;
@@ -37,6 +38,8 @@ type Job = Arc<(Owner, String)>;
 struct JobHistories {
     by_age: BTreeSet<(Timestamp, HistoryKey)>,
     charge: Charge,
+    /// The same amount in [`TransactionPools::histories`].
+    again: Charge,
 }
 
 /// The histories of a shard. Invariant: `by_age` has exactly the keys of `all`, and so have the `jobs` together.
@@ -74,6 +77,7 @@ impl Histories {
         let own = self.jobs.get_mut(&job)?;
         own.by_age.remove(&aged);
         own.charge.set(own.charge.amount() - memory_of(key, &history));
+        own.again.set(own.charge.amount());
         if own.by_age.is_empty() {
             self.jobs.remove(&job);
         }
@@ -87,8 +91,10 @@ impl Histories {
         let own = entry.or_insert_with(|| JobHistories {
             by_age: BTreeSet::new(),
             charge: pools.ids.account(&job.0).charge(JOB_BYTES + job.1.len()),
+            again: pools.histories.account(&job.0).charge(0),
         });
         own.charge.set(own.charge.amount() + memory_of(&key, &history));
+        own.again.set(own.charge.amount());
         own.by_age.insert((history.updated, key.clone()));
         self.by_age.insert((history.updated, key.clone()));
         self.all.insert(key, (history, job));
@@ -106,6 +112,12 @@ impl Histories {
     ) -> usize {
         let new = partitions.filter(|one| self.is_enabled && !self.all.contains_key(&(producer, (*one).clone())));
         new.map(|(topic, _)| BASE_MEMORY + topic.len()).sum()
+    }
+
+    /// Whether `producer` has had offsets in a transaction.
+    pub(super) fn has_offsets(&self, producer: ProducerId) -> bool {
+        let key = |number: i32| -> HistoryKey { (producer, (SHARED_TOPIC.into(), number)) };
+        self.all.range(key(0)..=key(i32::MAX)).next().is_some()
     }
 
     pub(super) fn last_marker(&self, key: &HistoryKey) -> Option<LogPlace> {
@@ -140,7 +152,9 @@ impl TransactionShard {
         let fits = MAX_RECORD_BYTES + job_of(id).map_or(0, str::len) <= self.config.max_record_bytes;
         match span.filter(|_| self.histories.is_enabled && fits) {
             Some(span) => {
-                let job = if earlier.is_some() { Arc::new((self.owner(id), String::new())) } else { self.job(id) };
+                let (_, (topic, _)) = &key;
+                let stays = earlier.is_some() || &**topic == SHARED_TOPIC;
+                let job = if stays { Arc::new((self.owner(id), String::new())) } else { self.job(id) };
                 let history = History::with_marker(earlier, span, outcome, now.wall);
                 self.histories.insert(key, history, Arc::clone(&job), &self.config.pools);
                 self.trim_job(now, &job, 0, out);

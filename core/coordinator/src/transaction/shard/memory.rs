@@ -92,9 +92,13 @@ impl TransactionShard {
 
     /// Checks that a known id has room for `growth`, and for leaving its fold.
     pub(super) fn check_known(&self, id: &str, growth: usize) -> Result<(), Full> {
-        let growth = growth + self.fold_of(id).map_or(0, |(_, stored, _)| 2 * id_memory(id, stored));
-        let pools = &self.config.pools;
-        if growth <= pools.ceiling.saturating_sub(pools.ids.used()) {
+        let unfolding = self.fold_of(id).map_or(0, |(_, stored, _)| 2 * id_memory(id, stored));
+        let (growth, pools) = (growth + unfolding, &self.config.pools);
+        // Only stored data exceeds the pool. Its producers go on, with as much again for their histories.
+        let stored = pools.ids.used().saturating_sub(pools.histories.used());
+        let for_histories = if stored > pools.ceiling { stored } else { pools.histories.size() };
+        let is_set_aside = unfolding == 0 && pools.histories.used() + growth <= for_histories;
+        if is_set_aside || growth <= pools.ceiling.saturating_sub(pools.ids.used()) {
             return Ok(());
         }
         check_room(&pools.ids.account(&self.owner(id)), growth)

@@ -11,6 +11,7 @@ use crate::connections::is_superseded;
 use crate::record::MAX_STRING_BYTES;
 use crate::transaction::request::{AddPartitions, EndTransaction, InitProducer, TransactionRequest};
 use crate::transaction::response::TransactionResponse;
+use crate::transaction::series::job_of;
 use crate::transaction::state::TransactionState::{Complete, Empty, Ongoing, Prepare};
 use crate::transaction::stored::TransactionMetadata;
 use crate::transaction::{Out, record};
@@ -23,7 +24,7 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 const NO_ROOM: ErrorCode = ErrorCode::CoordinatorNotAvailable;
 
 /// All owners write to this topic. A marker with an unproven producer id could decide the offsets of another one.
-const SHARED_TOPIC: &str = "__consumer_offsets";
+pub(super) const SHARED_TOPIC: &str = "__consumer_offsets";
 
 /// The response to a request, or `None` if the request has to wait for the markers of a previous transaction.
 type Served = Result<Option<TransactionResponse>, ErrorCode>;
@@ -108,6 +109,10 @@ impl TransactionShard {
             return Err(ErrorCode::InvalidRequest);
         }
         let stored = self.state_of(id, Some(producer), is_commit).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        // An id that leaves a fold forgets its producer id. Flink passes over a fenced commit, but fails on others.
+        if producer.epoch < stored.client().epoch && job_of(id).is_some() {
+            return Err(ErrorCode::ProducerFenced);
+        }
         stored.check(producer).map(|()| stored)
     }
 
@@ -126,7 +131,9 @@ impl TransactionShard {
             if add.partitions.iter().any(|(topic, _)| topic.len() > MAX_STRING_BYTES) {
                 return Err(ErrorCode::InvalidRequest);
             }
-            if stored.is_unproven && add.partitions.iter().any(|(topic, _)| &**topic == SHARED_TOPIC) {
+            // After refused offsets, librdkafka only aborts. It asks for a new producer id after refused partitions.
+            let has_aborted = stored.state == Complete(TransactionOutcome::Abort);
+            if stored.is_unproven && (has_aborted || add.partitions.iter().any(|(topic, _)| &**topic == SHARED_TOPIC)) {
                 // The client aborts, and so gets a new producer id.
                 let is_new = add.flow == TransactionFlow::V2;
                 return Err(if is_new { ErrorCode::TransactionAbortable } else { ErrorCode::UnknownProducerId });

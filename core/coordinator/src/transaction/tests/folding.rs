@@ -58,8 +58,9 @@ fn folded_ids_repeat_their_commits_and_idle_ones_continue() {
             for at in (0..400).step_by(2) {
                 assert_eq!(matches!(host.ask(finish(at, producers[at], Commit, flow)), Failed(_)), at == 20, "{at}");
             }
-            let stranger = Producer { id: 7, epoch: 0 };
+            let stranger = Producer { id: 7, epoch: 1 };
             assert_eq!(host.ask(add(idle, stranger, "t", flow)), Failed(ErrorCode::InvalidProducerIdMapping));
+            assert!(matches!(host.ask(add(idle, Producer { epoch: 0, ..stranger }, "t", flow)), Failed(_)));
             assert_eq!(host.ask(add(idle, producers[idle], "t", flow)), Done);
             host.producer(finish(idle, producers[idle], Commit, flow));
             assert_eq!(host.write_markers()[0].marker.producer.id, producers[idle].id);
@@ -76,10 +77,7 @@ fn a_job_that_starts_over_sees_its_used_ids_and_fences_their_producers() {
     reload(&mut host);
     for (at, zombie) in zombies.into_iter().enumerate() {
         for request in [add(at, zombie, "t", V1), finish(at, zombie, Commit, V1), start(at, Some(zombie))] {
-            assert!(matches!(
-                host.ask(request),
-                Failed(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping)
-            ));
+            assert_eq!(host.ask(request), Failed(ErrorCode::ProducerFenced));
         }
     }
 }
@@ -110,4 +108,16 @@ fn ids_from_before_the_finalization_are_folded_after_a_load_and_expire() {
     assert_eq!([8, 9].map(|at| host.producer(start(at, None)).epoch), [1, 0], "a fold has no unused id");
     host.advance(7 * 24 * 3_600_000);
     assert_eq!(host.config.pools.ids.used(), 0);
+}
+
+#[test]
+fn an_unproven_producer_that_only_aborts_is_told_again_at_its_next_partition() {
+    let mut host = small_host();
+    let old = run(&mut host, V1)[51];
+    assert_eq!(host.ask(add(51, old, "t", V1)), Done);
+    host.producer(finish(51, old, Abort, V1));
+    host.write_markers();
+    assert_eq!(host.ask(add(51, old, "t", V1)), Failed(ErrorCode::UnknownProducerId));
+    let new = host.producer(start(51, Some(old)));
+    assert_eq!(host.ask(add(51, new, "__consumer_offsets", V1)), Done);
 }

@@ -82,6 +82,40 @@ fn the_histories_of_known_ids_stay_within_the_share() {
 }
 
 #[test]
+fn a_known_id_gets_its_first_history_although_stored_ids_exceed_the_share() {
+    let mut host = Host::with_memory(100_000);
+    host.producer(init(None));
+    for number in 0..400 {
+        host.producer(TransactionRequest::Init(init_of("red", &format!("tx-{number}-0"))));
+    }
+    assert!(host.config.pools.ids.used() > 100_000);
+    let producer = run(&mut host, V1, &[Commit]);
+    let many: Vec<i32> = (0..1_000).collect();
+    assert_eq!(host.ask(Add(partitions(producer, &many[..30], V1, 1))), Done);
+    assert_eq!(host.ask(Add(partitions(producer, &many, V1, 1))), Failed(ErrorCode::CoordinatorNotAvailable));
+}
+
+#[test]
+fn an_id_that_commits_offsets_is_not_folded() {
+    let (mut host, id) = (Host::with_memory(100_000), "tx-0-0");
+    host.shard.set_folds_ids(true);
+    host.shard.set_keeps_histories(true);
+    let producer = host.producer(TransactionRequest::Init(init_of("red", id)));
+    let offsets = vec![("__consumer_offsets".into(), 0)];
+    let add = Add(AddPartitions { id: id.into(), partitions: offsets, ..partitions(producer, &[], V1, 1) });
+    assert_eq!(host.ask(add.clone()), Done);
+    let commit = EndTransaction { id: id.into(), producer, outcome: Commit, flow: V1, connection: 1 };
+    host.ask(TransactionRequest::End(commit));
+    let (send, span) = (host.markers().remove(0), MarkerSpan { first: place(0), marker: place(1) });
+    host.act(|shard, now, out| shard.on_marker(now, send.token, Ok(Some(span)), out));
+    for number in 1..200 {
+        assert!(commits(&mut host, &format!("tx-0-{number}"), 1));
+        host.advance(10_000);
+    }
+    assert_eq!(host.ask(add), Done);
+}
+
+#[test]
 fn an_id_keeps_the_histories_of_its_last_two_producer_ids() {
     let mut host = Host::at_epoch(i16::MAX - 2);
     let producer = run(&mut host, V1, &[Commit]);
