@@ -72,17 +72,33 @@ impl Fixture {
     }
 
     fn produce(&mut self, topic: &'static str, size: usize) -> i16 {
+        self.produce_in_pool(topic, size).unwrap_or(KAFKA_STORAGE_ERROR)
+    }
+
+    /// Returns `None` if the pool `disk` refuses the record.
+    fn produce_in_pool(&mut self, topic: &'static str, size: usize) -> Option<i16> {
         let value = format!("{:06} {}", self.next, "x".repeat(size));
         self.next += 1;
-        match self.client.produce(topic, 0, &[&value]) {
-            Ok(offset) => {
-                let known = self.acknowledged.get_mut(topic).expect("one of the topics");
-                assert_eq!(offset, i64::try_from(known.len()).expect("fits"), "offsets of {topic} have no gap");
-                known.push(value);
-                NONE
-            }
-            Err(code) => code,
+        let response = self.client.call(&common::produce_request(topic, 0, &[&value], -1), 9);
+        let result = &response.responses[0].partition_responses[0];
+        if result.error_code == NONE {
+            let known = self.acknowledged.get_mut(topic).expect("one of the topics");
+            assert_eq!(result.base_offset, i64::try_from(known.len()).expect("fits"), "offsets of {topic} have no gap");
+            known.push(value);
         }
+        let is_of_pool = result.error_message.as_ref().is_some_and(|text| text.contains("pool `disk`"));
+        Some(result.error_code).filter(|code| !is_of_pool || *code != KAFKA_STORAGE_ERROR)
+    }
+
+    /// Returns the log's own answer. Until it sees a full disk, the pool refuses records for which a segment has room.
+    fn produce_past_pool(&mut self, topic: &'static str, size: usize) -> i16 {
+        until("the pool sees the full disk", || {
+            let code = self.produce_in_pool(topic, size);
+            if code.is_none() {
+                self.take_the_rest();
+            }
+            code
+        })
     }
 
     /// Fills the filesystem. For each of three decreasing record sizes, produces until every topic refuses, then grows
@@ -95,7 +111,7 @@ impl Fixture {
                 assert!(round < FAR_TOO_MANY, "{open:?} take records without end");
                 let mut refusals = Vec::new();
                 for topic in &open {
-                    match self.produce(topic, size) {
+                    match self.produce_past_pool(topic, size) {
                         NONE => {}
                         code => refusals.push((*topic, code)),
                     }
@@ -108,13 +124,9 @@ impl Fixture {
                     break;
                 }
             }
-            // Until then the pool `disk` refuses records for which a segment still has room.
-            until("the broker sees the full disk", || {
-                self.take_the_rest();
-                (self.broker.metric("millrace_disk_free_bytes") < 1e6).then_some(())
-            });
+            self.take_the_rest();
         }
-        topics.retain(|topic| self.produce(topic, 0) != KAFKA_STORAGE_ERROR);
+        topics.retain(|topic| self.produce_past_pool(topic, 0) != KAFKA_STORAGE_ERROR);
         assert!(topics.is_empty(), "{topics:?} take records on a full disk");
     }
 
@@ -327,6 +339,10 @@ impl Fixture {
 
 fn scenario(root: &Path) {
     let mut fixture = Fixture::begin(root);
+    // The pool `disk` lets a topic write only if an eighth of its size is free, so the deletions must free that much.
+    for _ in 0..120 {
+        assert_eq!(fixture.produce("victim", 100_000), NONE);
+    }
     fixture.fill();
     fixture.assert_reads_work();
     fixture.assert_commits_fail();
