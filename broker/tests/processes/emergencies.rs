@@ -50,7 +50,8 @@ fn a_partition_and_its_leader_move_within_the_throttle_of_kafkas_tool() {
     for topic in ["t", "u"] {
         shell.run(&format!("topic create {topic} --replication-factor 1"), 0);
         shell.run(&format!("cluster move {topic} 0 --to 1"), 0);
-        shell.feed(&format!("{}\n", "x".repeat(9_999)).repeat(1_000), &format!("produce {topic}"), 0);
+        // Each record takes a flush, and all share the command's timeout.
+        shell.feed(&format!("{}\n", "x".repeat(99_999)).repeat(100), &format!("produce {topic}"), 0);
     }
     assert!(shell.run("cluster move t 0 --leader 2", 5).contains("it has no replica"));
     shell.run("cluster move t 0 --to 1,9", 5);
