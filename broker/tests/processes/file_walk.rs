@@ -21,19 +21,26 @@ use crate::repair::offline;
 
 #[test]
 fn a_single_broker_goes_on_or_names_the_repair() {
-    walk(1, alone);
+    walk(1, alone, 1);
+}
+
+/// A kind of file has six cells, so every fifth one still reaches each kind and each damage.
+#[test]
+fn three_brokers_heal_each_kind_of_file() {
+    walk(3, with_others, 5);
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn three_brokers_heal_by_themselves() {
-    walk(3, with_others);
+    walk(3, with_others, 1);
 }
 
-fn walk(count: usize, run: fn(&Site, &Cell)) {
+fn walk(count: usize, run: fn(&Site, &Cell), step: usize) {
     let selected = std::env::var("MILLRACE_CELLS").unwrap_or_default();
     let kinds = KINDS.iter().filter(|kind| count > 1 || kind.shape != "topics/#/committed");
     let all = kinds.flat_map(|kind| Damage::ALL.map(|damage| (format!("{}, {damage}", kind.name), kind, damage)));
-    let cells: Vec<(String, &Kind, Damage)> = all.filter(|(name, ..)| name.contains(&selected)).collect();
+    let cells: Vec<(String, &Kind, Damage)> = all.filter(|(name, ..)| name.contains(&selected)).step_by(step).collect();
     assert!(!cells.is_empty(), "no cell is called {selected}");
     let next = AtomicUsize::new(0);
     // The metadata have the addresses of their brokers, so each thread has a cluster of its own.

@@ -23,7 +23,16 @@ pub fn poll<T>(timeout: Duration, interval: Duration, mut condition: impl FnMut(
 /// otherwise take the processors from the brokers.
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let soon = poll(Duration::from_millis(100), Duration::from_millis(1), &mut condition);
-    soon.or_else(|| poll(DEADLINE, Duration::from_millis(20), condition))
+    // A costly condition, such as one that starts a process, gets a quarter of the time.
+    let paced = || {
+        let begun = Instant::now();
+        let outcome = condition();
+        if outcome.is_none() {
+            std::thread::sleep((3 * begun.elapsed()).min(Duration::from_millis(200)));
+        }
+        outcome
+    };
+    soon.or_else(|| poll(DEADLINE, Duration::from_millis(20), paced))
         .unwrap_or_else(|| panic!("{what}: not within {DEADLINE:?}"))
 }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -26,6 +27,8 @@ const MOST_UPGRADES: u64 = 200;
 const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
+/// The gate replays so many seeds of each file. The older a seed is, the likelier a new draw has changed its run.
+const NEWEST: usize = 4;
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
@@ -94,31 +97,26 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     lines.map(seed).collect()
 }
 
-/// Whether a stored seed is one of the many long runs of five brokers, which would add a minute to the gate.
-fn has_five_brokers(profile: Profile) -> bool {
-    matches!(profile, Profile::Brokers(5) | Profile::Moving(5))
+#[test]
+fn the_newest_committed_seeds_pass() {
+    replay_committed(&(0..NEWEST));
 }
 
 #[test]
-fn the_committed_seeds_pass() {
-    replay_committed(|profile| !has_five_brokers(profile));
+#[ignore = "takes minutes"]
+fn the_older_committed_seeds_pass() {
+    replay_committed(&(NEWEST..usize::MAX));
 }
 
-#[test]
-#[ignore = "takes a minute"]
-fn the_committed_seeds_of_five_brokers_pass() {
-    replay_committed(has_five_brokers);
-}
-
-fn replay_committed(is_selected: fn(Profile) -> bool) {
+/// Runs the seeds at these places of each file, counted from its end.
+fn replay_committed(places: &Range<usize>) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let mut all: Vec<(u64, Profile)> = files.iter().flat_map(|file| seeds(file)).collect();
+    let all: Vec<(u64, Profile)> =
+        files.iter().flat_map(|file| seeds(file).into_iter().rev().take(places.end).skip(places.start)).collect();
     assert!(all.iter().any(|(_, profile)| *profile == Profile::Single));
     assert!(all.iter().any(|(_, profile)| *profile != Profile::Single));
-    all.retain(|(_, profile)| is_selected(*profile));
-    assert!(!all.is_empty());
     // This test outlasts the others, so it uses the processors that they leave idle.
     let next = AtomicUsize::new(0);
     let replay = || {
