@@ -88,7 +88,7 @@ pub struct ManifestRequest {
     pub published: Vec<Name>,
     /// The broker that takes the point.
     pub taker: BrokerId,
-    /// The manifest of the oldest point that expires by age. Older ones are released unless they are published.
+    /// The manifest of the oldest point that expires by age, once there are three. Older unpublished ones are released.
     pub floor: Option<Name>,
     /// The leader compares the store with its manifest whenever this number rises (rule B28).
     pub check: u64,

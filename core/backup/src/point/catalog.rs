@@ -130,8 +130,9 @@ impl Catalog {
     pub(super) fn has_passed(&self, point: &Backup) -> bool {
         point.ends.iter().any(|(folder, ends)| {
             ends.iter().any(|(number, end)| {
-                let (published, floor) = self.manifests(folder, *number);
-                Some(end.name()) < floor && !published.contains(&end.name())
+                // This is the floor to come, and already that of 0.1.3.
+                let oldest = self.expiring(folder, *number).into_iter().min();
+                Some(end.name()) < oldest && !self.manifests(folder, *number).0.contains(&end.name())
             })
         })
     }
@@ -151,7 +152,7 @@ impl Catalog {
         self.own.values_mut().rev().skip(OBJECTS_KEPT).for_each(|old| old.purges.clear());
     }
 
-    /// The manifests of a partition that points name, and the oldest one among the points that expire.
+    /// The manifests of a partition that points name, and the floor below which all others are released.
     pub(super) fn manifests(&self, folder: &str, number: i32) -> (Vec<Name>, Option<Name>) {
         let all: BTreeSet<_> = self
             .own
@@ -159,8 +160,15 @@ impl Catalog {
             .chain(self.inherited.values())
             .filter_map(|point| point.manifest(folder, number))
             .collect();
-        let expiring = self.own.values().filter(|point| point.expires);
-        (all.into_iter().collect(), expiring.filter_map(|point| point.manifest(folder, number)).min())
+        let expiring = self.expiring(folder, number);
+        // Another broker's point with an earlier anchor may be under way, or missing from the listing.
+        let is_settled = expiring.len() >= OBJECTS_KEPT;
+        (all.into_iter().collect(), expiring.into_iter().min().filter(|_| is_settled))
+    }
+
+    /// The manifest of a partition in each point that expires.
+    fn expiring(&self, folder: &str, number: i32) -> Vec<Name> {
+        self.own.values().filter(|point| point.expires).filter_map(|point| point.manifest(folder, number)).collect()
     }
 
     /// The points to delete at the time `now`.
@@ -335,6 +343,25 @@ mod tests {
     use crate::format::SavedEnd;
 
     const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn the_first_points_with_a_partition_release_no_anchor_of_another_broker() {
+        let point = |counter| {
+            let saved = SavedEnd { manifest: (1, counter), start: 0, end: 1, undecided: None, needed: None };
+            Backup { ends: BTreeMap::from([("folder".to_owned(), BTreeMap::from([(0, saved)]))]), ..Backup::default() }
+        };
+        for without_partition in 0..=OBJECTS_KEPT {
+            let mut catalog = Catalog::default();
+            for number in 0..without_partition {
+                catalog.add(format!("c/points/1-{number:03}-0.json"), 0, Backup::default());
+            }
+            for (number, floor) in [(10, None), (11, None), (12, Some(Name { epoch: 1, counter: 4 }))] {
+                catalog.add(format!("c/points/1-{number:03}-0.json"), 0, point(4));
+                assert_eq!(catalog.manifests("folder", 0).1, floor);
+                assert!(catalog.has_passed(&point(3)) && !catalog.has_passed(&point(4)));
+            }
+        }
+    }
 
     #[test]
     fn thinning_keeps_an_hour_whole_a_day_by_the_hour_and_the_points_that_matter() {

@@ -42,7 +42,7 @@ pub(super) fn retained(want: &ManifestRequest, manifest: &Manifest, epoch: Leade
     let (own, others): (Vec<_>, Vec<_>) =
         manifest.anchors.iter().rev().filter(is_unpublished).partition(|anchor| is_own(want, anchor));
     let recent: Vec<_> = own.into_iter().take(UNPUBLISHED).chain(others).collect();
-    // Until a restored cluster has a point of its own, only those of the lost one can bring it back.
+    // Until a restored cluster has points of its own, only those of the lost one can bring it back.
     let is_inherited = |anchor: &Anchor| oldest.is_none() && generation_of(anchor.name.epoch) < generation_of(epoch);
     let stays = |anchor: &Anchor| {
         want.published.contains(&anchor.name)
