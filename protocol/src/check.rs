@@ -1,24 +1,21 @@
 //! Validates a produced batch before a log may store it. It runs before the batch is handed to the replica.
 //!
 //! The rules are those of Apache Kafka's `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and
-//! `LogValidator`. Kafka reads the records of every batch. This check reads them as follows:
+//! `LogValidator`. The records are read as follows:
 //!
 //! - Uncompressed records are always read. The checksum has just brought their bytes into the cache, so that costs
 //!   nearly nothing.
-//! - Compressed records are decompressed only if the topic has a different `compression.type`, requires keys, has
-//!   conditional appends, validates schemas, or limits the age of timestamps. Decompressing every batch would cost more
-//!   than all other work on it together.
+//! - Compressed records are decompressed whole if the topic has a different `compression.type`, requires keys, has
+//!   conditional appends, validates schemas, or limits the age of timestamps.
+//! - Other compressed records are scanned as a stream, unless their header is trusted.
 //!
-//! So a batch with a valid checksum may be accepted although its records cannot be decompressed. Every reader limits
-//! and validates what it decompresses, so a reader of such a batch gets an error.
-//!
-//! The timestamp check uses the header's max timestamp, as indexes and retention do. Some producers leave that field
-//! unset. So the records are also decompressed if its value is implausible, and the header is then corrected.
+//! A wrong max timestamp and wrong offset deltas are corrected, because Kafka accepts them from some producers.
 
 mod error;
 mod job;
 mod limits;
 mod rules;
+mod scan;
 mod schemas;
 
 pub use error::BatchError;
@@ -26,14 +23,17 @@ pub use job::CheckJob;
 pub use limits::BatchLimits;
 pub use schemas::NamedSchemas;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use millrace_types::Timestamp;
 
-use crate::compress::{Codec, CodecError};
+use self::scan::{Scanned, scan};
+use crate::compress::Codec;
 use crate::conditional::KeyedBatch;
 use crate::crc::{crc32c, crc32c_combine};
 use crate::header::{BatchHeader, CRC_START, HEADER_LEN, LENGTH_END, RawHeader, TimestampType};
-use crate::record::{RecordError, codec_of, decompressed};
+use crate::record::{RecordError, codec_of};
 
 /// The batch of one partition of a Produce request, checked and ready to append to a log.
 #[derive(Debug, Clone)]
@@ -45,6 +45,8 @@ pub struct ValidBatches {
     /// uses this value to update the batch's checksum without reading the payload again.
     payload_crc: Option<u32>,
     contents: Option<Box<Contents>>,
+    /// Whether `payload` has its own memory, and not that of the request.
+    is_rewritten: bool,
     is_pipelined: bool,
 }
 
@@ -61,11 +63,21 @@ impl ValidBatches {
     /// # Errors
     /// The first broken rule, see [`BatchError`].
     pub fn check(records: Bytes, limits: &BatchLimits, now: Timestamp) -> Result<Self, BatchError> {
+        Self::check_scanned(&records, limits, now, None)
+    }
+
+    /// Like [`Self::check`], for records that may have passed their scan already.
+    fn check_scanned(
+        records: &Bytes,
+        limits: &BatchLimits,
+        now: Timestamp,
+        scanned: Option<Scanned>,
+    ) -> Result<Self, BatchError> {
         if records.is_empty() {
             return Err(BatchError::Empty);
         }
-        let mut header = BatchHeader::parse(&records)?;
-        rules::check_extent(&header, &records, limits)?;
+        let mut header = BatchHeader::parse(records)?;
+        rules::check_extent(&header, records, limits)?;
         rules::check_fields(&header, limits)?;
         let codec = codec_of(&header)?;
         if codec == Codec::Zstd && !limits.allow_zstd {
@@ -74,55 +86,48 @@ impl ValidBatches {
         let target = limits.compression.filter(|_| !header.is_control()).unwrap_or(codec);
         let stamped = limits.timestamp_type == TimestampType::LogAppendTime;
         let mut payload = records.slice(HEADER_LEN..);
-        let (mut keyed, mut schemas) = (None, None);
+        let (mut keyed, mut schemas, mut is_rewritten) = (None, None, false);
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
-        if is_needed || limits.distrust_max_timestamp(&header, now) {
-            let body = match decompressed(&header, &records, limits.max_decompressed()) {
-                // The records exceed the decompression limit. They were being decompressed only to find their greatest
-                // timestamp; no topic setting requires it. So do not refuse the batch: check the timestamps in its
-                // header instead.
-                Err(RecordError::Codec(CodecError::TooLarge { .. })) if !is_needed => {
-                    return Self::by_header(header, payload, limits, now);
-                }
-                body => body?,
-            };
-            let max_timestamp = rules::check_records(&header, &body, limits, now)?;
-            if target != codec {
+        let is_scanned = !is_needed && limits.distrust(&header, now);
+        if is_scanned && let Some(found) = scanned.or_else(|| scan(&header, &payload, limits, now, scan::MAX_BYTES)) {
+            if !stamped && found.max_timestamp != header.max_timestamp {
+                header = reseal(header, codec, found.max_timestamp, &payload, limits)?;
+            }
+        } else if is_needed || is_scanned {
+            let sent = records.get(HEADER_LEN..).unwrap_or_default();
+            let (mut body, is_portable) =
+                codec.decompress_produced(sent, limits.max_decompressed()).map_err(RecordError::from)?;
+            let (max_timestamp, is_numbered) = rules::check_records(&header, &body, limits, now)?;
+            let is_repaired = !is_numbered || limits.needs_new_base(&header, max_timestamp);
+            if is_repaired {
+                body = Cow::Owned(rules::renumber(&mut header, &body));
+                // A delta from the new base may overflow.
+                rules::check_records(&header, &body, limits, now)?;
+            }
+            is_rewritten = is_repaired || target != codec || !is_portable;
+            if is_rewritten {
                 let mut packed = Vec::new();
                 target.compress(&body, limits.levels, &mut packed).map_err(RecordError::from)?;
                 payload = Bytes::from(packed);
             }
-            if target != codec || (!stamped && max_timestamp != header.max_timestamp) {
+            if is_rewritten || (!stamped && max_timestamp != header.max_timestamp) {
                 header = reseal(header, target, max_timestamp, &payload, limits)?;
             }
             if limits.has_schemas != [false; 2] {
                 schemas = Some(NamedSchemas::of(&body, limits.has_schemas)?);
             }
             if limits.is_conditional {
-                let plain = if codec == Codec::None { records.slice(HEADER_LEN..) } else { body.into_owned().into() };
+                let plain = match body {
+                    Cow::Borrowed(_) => records.slice(HEADER_LEN..),
+                    Cow::Owned(plain) => plain.into(),
+                };
                 let malformed = |(record, cause)| BatchError::Condition { record, cause };
                 keyed = Some(KeyedBatch::produced(plain).map_err(malformed)?);
             }
         }
         let payload_crc = stamped.then(|| crc32c(&payload));
         let contents = (keyed.is_some() || schemas.is_some()).then(|| Box::new(Contents { keyed, schemas }));
-        Ok(Self { header, payload, payload_crc, contents, is_pipelined: false })
-    }
-
-    /// Checks the timestamps of a batch by its header alone.
-    fn by_header(
-        mut header: BatchHeader,
-        payload: Bytes,
-        limits: &BatchLimits,
-        now: Timestamp,
-    ) -> Result<Self, BatchError> {
-        let latest = header.latest_timestamp();
-        limits.check_timestamp(latest, now)?;
-        if latest != header.max_timestamp {
-            let codec = header.codec().unwrap_or_default();
-            header = reseal(header, codec, latest, &payload, limits)?;
-        }
-        Ok(Self { header, payload, payload_crc: None, contents: None, is_pipelined: false })
+        Ok(Self { header, payload, payload_crc, contents, is_rewritten, is_pipelined: false })
     }
 
     /// The header. Its base offset and leader epoch are still those that the producer has written.
@@ -152,6 +157,14 @@ impl ValidBatches {
     #[must_use]
     pub fn memory(&self) -> usize {
         self.size() + self.keyed().map_or(0, KeyedBatch::size)
+    }
+
+    /// The part of [`Self::memory`] that the check has added to the bytes of the request.
+    #[must_use]
+    pub fn added_memory(&self) -> usize {
+        let is_unpacked = self.is_rewritten || self.header.codec() != Some(Codec::None);
+        let plain = self.keyed().filter(|_| is_unpacked).map_or(0, KeyedBatch::size);
+        plain + if self.is_rewritten { self.size() } else { 0 }
     }
 
     /// The decompressed records, if the topic has conditional appends.

@@ -3,8 +3,11 @@
 #![allow(unreachable_patterns, reason = "a build with all codecs lacks none")]
 #![cfg_attr(not(feature = "default"), allow(unused, reason = "the helpers serve some of the codecs"))]
 
+#[cfg(feature = "lz4")]
+mod lz4;
 #[cfg(feature = "snappy")]
 mod snappy;
+mod stream;
 
 use std::borrow::Cow;
 use std::io::{Read, Write};

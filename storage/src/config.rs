@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_protocol::TimestampType;
-use millrace_types::{FolderId, LeaderEpoch, TierSettings, TopicPartition};
+use millrace_types::{FolderId, LeaderEpoch, ProducerId, TierSettings, TopicPartition};
 
 use crate::disk::Disk;
 use crate::integrity::Scrubber;
@@ -111,6 +111,8 @@ pub struct LogConfig {
     pub tier_sizes: TierSizes,
     /// The latest folder that the topic has given up.
     pub gone_folder: FolderId,
+    /// The producers whose copied transactions stay open at the cut (rule E17); `None` while they are unknown.
+    pub carried: Option<Arc<[ProducerId]>>,
     /// Maximum size of a batch (`max.message.bytes`).
     pub max_message_bytes: usize,
     /// Bytes of log between two entries of the offset index (`index.interval.bytes`).
@@ -166,6 +168,7 @@ impl Default for LogConfig {
             tier: None,
             tier_sizes: TierSizes::default(),
             gone_folder: 0,
+            carried: Some(Arc::default()),
             max_message_bytes: 1024 * 1024 + 12,
             index_interval_bytes: 4096,
             flush_messages: 1,

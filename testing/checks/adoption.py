@@ -97,7 +97,8 @@ def equality(options: argparse.Namespace) -> str:
     kafka, rng = options.kafka(), random.Random(options.seed)
     for topic, settings in TOPICS.items():
         create(kafka, topic, settings=settings)
-    with Cluster(options.binary, settings=[REPLICATED, "log.cleaner.backoff.ms=1000"]) as here:
+    own = [REPLICATED, "log.cleaner.backoff.ms=1000", "adopt.delete.delay.ms=0"]
+    with Cluster(options.binary, settings=own) as here:
 
         def progress() -> None:
             aim = sum(ends(kafka, "equal-plain")) + 100

@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 
-from confluent_kafka import TopicPartition
+from confluent_kafka import Producer, TopicPartition
 
 from adoption_clients import REPLICATED, consumer, create, read, status, text
 from adoption_page import follow
@@ -139,7 +139,7 @@ def move(options: argparse.Namespace, kafka: Kafka, switches: Sequence[Switch], 
     }
     for switch, listener in zip(switches, listeners, strict=True):
         switch.lead(listener)
-    create(kafka, *programs)
+    create(kafka, "sink", *programs)
     for name in programs:
         # The groups would begin at the end without an offset, so a lost one shows as skipped records.
         with consumer(kafka, name) as group:
@@ -152,6 +152,12 @@ def move(options: argparse.Namespace, kafka: Kafka, switches: Sequence[Switch], 
         until("the clients", lambda: all(one.works(0) for one in movers.values()))
         here.run("adopt", "status", "--wait")
         here.run("adopt", "verify")
+        # Like Flink's sink, this producer commits later, and never writes its record again.
+        sink = Producer({"bootstrap.servers": bootstrap, "transactional.id": "sink-0-1", "log_level": 0})
+        sink.init_transactions(30)
+        sink.begin_transaction()
+        sink.produce("sink", "checkpointed")
+        assert sink.flush(30) == 0
         held = time.monotonic()
         for switch in switches:
             switch.lead(None)
@@ -160,6 +166,8 @@ def move(options: argparse.Namespace, kafka: Kafka, switches: Sequence[Switch], 
         for switch, broker in zip(switches, here.brokers, strict=False):
             switch.lead(broker.bootstrap)
         until("the clients here", lambda: all(one.works(led) for one in movers.values()))
+        sink.commit_transaction(30)
+        until("the carried transaction", lambda: list(map(text, read(here, "sink"))) == ["checkpointed"], 20)
         figures = []
         for name, one in movers.items():
             answer = one.said("committed", "error", "fatal", since=led)[0][0] - led
@@ -200,11 +208,6 @@ def move_3(options: argparse.Namespace) -> str:
 def move_4(options: argparse.Namespace) -> str:
     """Moves from the present Kafka."""
     kafka, switch, listener = Kafka(options.binary, {}), Switch(), f"127.0.0.1:{free_port()}"
-    known = str(kafka.settings["listeners"])
-    kafka.settings["listeners"] = f"{known},CLIENTS://{listener}"
-    kafka.settings["advertised.listeners"] = f"{known},CLIENTS://{switch.address}"
-    kafka.settings["listener.security.protocol.map"] = (
-        f"{kafka.settings['listener.security.protocol.map']},CLIENTS:PLAINTEXT"
-    )
+    kafka.add_listener(listener, switch.address)
     with kafka:
         return f"Kafka {KAFKA}: {move(options, kafka, [switch], [listener])}"

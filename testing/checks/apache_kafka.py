@@ -101,6 +101,13 @@ class Kafka:
         self.kill()
         self._temporary.cleanup()
 
+    def add_listener(self, address: str, advertised: str) -> None:
+        """Adds a listener for clients that come by another address. Call it once, before the start."""
+        known, protocols = self.settings["listeners"], self.settings["listener.security.protocol.map"]
+        self.settings["listeners"] = f"{known},CLIENTS://{address}"
+        self.settings["advertised.listeners"] = f"{known},CLIENTS://{advertised}"
+        self.settings["listener.security.protocol.map"] = f"{protocols},CLIENTS:PLAINTEXT"
+
     def format(self) -> None:
         """Prepares the data directory."""
         file, name = properties(self.folder / "server.properties", self.settings), self.cluster_id

@@ -35,15 +35,20 @@ def installed(name: str, command: list[str], files: Mapping[str, str]) -> Path:
     return folder
 
 
-def jars(project: str, version: str, *artifacts: str) -> str:
-    """Returns the class path of artifacts of an Apache project, with their dependencies."""
-    same = f"<groupId>org.apache.{project}</groupId><version>{version}</version>"
-    listed = "".join(f"<dependency>{same}<artifactId>{name}</artifactId></dependency>" for name in artifacts)
+def maven(name: str, *artifacts: str) -> str:
+    """Returns the class path of artifacts, each as `GROUP:NAME:VERSION`, with their dependencies."""
+    form = "<dependency><groupId>{0}</groupId><version>{2}</version><artifactId>{1}</artifactId></dependency>"
+    listed = "".join(form.format(*artifact.split(":")) for artifact in artifacts)
     own = "<modelVersion>4.0.0</modelVersion><groupId>local</groupId><artifactId>jars</artifactId><version>1</version>"
     pom = f"<project>{own}<dependencies>{listed}</dependencies></project>"
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
     command = ["mvn", "-q", "-B", goal, "-DincludeScope=runtime", "-DoutputDirectory=jars"]
-    return str(installed(f"{project}-{version}", command, {"pom.xml": pom}) / "jars/*")
+    return str(installed(name, command, {"pom.xml": pom}) / "jars/*")
+
+
+def jars(project: str, version: str, *artifacts: str) -> str:
+    """Returns the class path of artifacts of an Apache project, with their dependencies."""
+    return maven(f"{project}-{version}", *(f"org.apache.{project}:{name}:{version}" for name in artifacts))
 
 
 def kafka_jars() -> str:

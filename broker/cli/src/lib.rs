@@ -67,7 +67,7 @@ pub use serve::ServeArgs;
 /// The result of a command. An error is printed on one line, followed by its causes.
 pub type CliResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// A partitioned, durable log that every Kafka client can use.
+/// A partitioned, durable log that speaks the Kafka protocol.
 #[derive(Debug, clap::Parser)]
 #[command(name = "millrace", version, args_conflicts_with_subcommands = true)]
 pub struct Cli {

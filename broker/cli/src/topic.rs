@@ -148,6 +148,11 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand)
                 let exists = |error: &ClientError| error.code() == Some(ErrorCode::TopicAlreadyExists);
                 outcomes.retain(|(_, outcome)| !outcome.as_ref().is_err_and(exists));
             }
+            if !*validate_only && matches!(replication_factor, None | Some(-1 | 2)) {
+                let created: Vec<&str> =
+                    outcomes.iter().filter(|one| one.1.is_ok()).map(|one| one.0.as_str()).collect();
+                warn_of_pairs(admin, &created).await;
+            }
             settle(
                 connect,
                 if *validate_only { "valid" } else { "created" },
@@ -166,6 +171,23 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand)
         }
         TopicCommand::Delete { topics } => undo::delete_topics(connect, admin, topics).await,
         TopicCommand::Restore(args) => undo::restore_topic(connect, admin, args, plain(&args.configs)?).await,
+    }
+}
+
+/// Warns of new topics whose two replicas have no witness. The topics exist, so a failed question is no error.
+async fn warn_of_pairs(admin: &Admin, created: &[&str]) {
+    for (name, topic) in admin.describe_topics(created).await.unwrap_or_default() {
+        if !topic.is_ok_and(|topic| topic.partitions.iter().any(|one| one.replicas.len() == 2)) {
+            continue;
+        }
+        let path = format!("topics/{name}/partitions");
+        let partitions = super::admin::through::<Vec<serde_json::Value>>(admin, "GET", &path).await;
+        if partitions.is_ok_and(|all| all.iter().any(|one| one["witness"].is_null())) {
+            super::complain(&format!(
+                "warning: {name} has two replicas and no witness, so it stops when either of their brokers does. \
+                 `millrace cluster status` names the remedy."
+            ));
+        }
     }
 }
 

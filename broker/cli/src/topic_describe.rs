@@ -102,12 +102,24 @@ fn text(
             offset(ends, p.partition),
         ]
     }));
-    let set = configs.iter().filter(|config| !config.is_default);
-    let set: Vec<String> =
-        set.map(|config| format!("  {}={}", config.name, config.value.as_deref().unwrap_or(""))).collect();
+    let set = section("configuration set for this topic or the cluster:", configs.iter().filter(|one| !one.is_default));
+    let is_unusual = |one: &&ConfigEntry| {
+        one.is_default
+            && millrace_metadata::config::topic_key(&one.name).is_some_and(|key| key.default_text() != one.value)
+    };
+    let derived = section("derived, or from the brokers' files:", configs.iter().filter(is_unusual));
     let id = topic.id.as_deref().unwrap_or("-");
-    let title = if set.is_empty() { vec![] } else { vec!["configuration set for this topic or the cluster:".into()] };
-    [vec![format!("topic {}  id {id}", topic.name)], table(&rows), title, set].concat()
+    [vec![format!("topic {}  id {id}", topic.name)], table(&rows), set, derived].concat()
+}
+
+/// The lines of `configs` under their `title`, if there are any.
+fn section<'a>(title: &str, configs: impl Iterator<Item = &'a ConfigEntry>) -> Vec<String> {
+    let mut lines: Vec<String> =
+        configs.map(|config| format!("  {}={}", config.name, config.value.as_deref().unwrap_or(""))).collect();
+    if !lines.is_empty() {
+        lines.insert(0, title.to_owned());
+    }
+    lines
 }
 
 fn numbers(ids: &[i32]) -> String {

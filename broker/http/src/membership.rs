@@ -1,5 +1,7 @@
 //! The routes that change the set of brokers: operations, finalizing an upgrade, and forgetting a broker.
 
+use std::time::Duration;
+
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
 use actix_web::web::{Json, Path, Query};
@@ -16,6 +18,10 @@ use super::caller::Caller;
 use super::error::ApiError;
 use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
+
+/// How long the removal of a broker waits for its witnesses to move, and how often it looks.
+const REMOVAL_WAIT: Duration = Duration::from_secs(3);
+const REMOVAL_POLL: Duration = Duration::from_millis(50);
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
@@ -109,13 +115,24 @@ async fn finalize(
     Ok(Json(Finalized { feature_level: caller.node.directory.image().membership().feature_level }))
 }
 
-/// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
-/// changes).
+/// Removes a broker that has no replica and is no acceptor (votes on metadata changes). A data broker's witnesses move
+/// first: with 202, that decommission still runs. A broker of role `witness` must have none.
 #[utoipa::path(tag = "cluster", params(("id", description = "The broker's id")),
-    responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
+    responses((status = 204), (status = 202, body = Operation), (status = 409, body = ErrorBody),
+        (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/brokers/{id}")]
 async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
-    change(&caller, MembershipCommand::Forget(BrokerId(*id))).await?;
+    let id = BrokerId(*id);
+    let result = change(&caller, MembershipCommand::Forget(id)).await?;
+    let deadline = caller.host.instant().after(REMOVAL_WAIT);
+    while let MembershipResult::Begun(number) = result
+        && caller.node.directory.image().broker(id).is_some()
+    {
+        if caller.host.instant() >= deadline {
+            return Ok(HttpResponse::Accepted().json(find(&caller, number)?));
+        }
+        caller.host.sleep(REMOVAL_POLL).await;
+    }
     Ok(HttpResponse::NoContent().finish())
 }
 

@@ -115,3 +115,18 @@ fn the_copy_pauses_at_the_reserve_while_other_topics_take_writes() {
     here.run("cluster config --set replica.move.reserve.bytes=0", 0);
     until("the copy", || (records(&here) == records(&source)).then_some(()));
 }
+
+#[test]
+fn a_deletion_at_the_source_reaches_a_checked_promotion_but_not_a_forced_one() {
+    let ((_theirs, _source, source), (_ours, _broker, here)) = (start(), start());
+    source.run("topic create saved --partitions 1", 0);
+    source.feed("a\nb\nc\n", "produce saved", 0);
+    follow(&source, &here);
+    for topic in ["orders", "saved"] {
+        source.run(&format!("topic delete-records {topic} --before 2"), 0);
+    }
+    here.run("adopt promote orders --still 1s", 0);
+    assert!(!here.run("adopt promote saved --accept-loss", 0).contains("[torn-transactions]"));
+    let values = |topic: &str| here.run(&format!("consume {topic} --from-beginning --exit-at-end --format %v,"), 0);
+    assert_eq!(["orders", "saved"].map(values), ["c,", "a,b,c,"]);
+}

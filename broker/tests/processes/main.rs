@@ -10,6 +10,7 @@ mod access;
 mod admin_http;
 mod admin_http_cluster;
 mod admin_login;
+mod adopted_transactions;
 mod adoption;
 mod broker_calls;
 mod check;

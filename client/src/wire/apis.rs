@@ -88,6 +88,7 @@ apis!(
     AlterShareGroupOffsets,
     DescribeLogDirs,
     ListTransactions,
+    DescribeTransactions,
     DescribeAcls,
     CreateAcls,
     DeleteAcls,

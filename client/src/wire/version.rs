@@ -43,7 +43,8 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::IncrementalAlterConfigs => (0, 1),
         ApiKey::CreatePartitions => (0, 3),
         ApiKey::DeleteGroups => (0, 2),
-        ApiKey::OffsetDelete | ApiKey::DescribeCluster | ApiKey::ListTransactions => (0, 0),
+        ApiKey::OffsetDelete | ApiKey::DescribeCluster => (0, 0),
+        ApiKey::ListTransactions | ApiKey::DescribeTransactions => (0, 0),
         // After version 0 of SaslHandshake, a failed login has no error code.
         ApiKey::SaslHandshake => (1, 1),
         ApiKey::SaslAuthenticate => (0, 2),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use millrace_ask::RetryBudget;
-use millrace_metadata::config::{CONDITIONAL_APPEND_ENABLE, QUEUE_NAMES};
+use millrace_metadata::config::{CONDITIONAL_APPEND_ENABLE, QUEUE_NAMES, derived};
 use millrace_metadata::tiering::{StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
 use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, pinned};
@@ -137,7 +137,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     new.replication_factor = order.replication_factor.unwrap_or(new.replication_factor);
     // No queue reads a copy with another name.
     new.overrides.retain(|key, _| name == topic || key != QUEUE_NAMES.name);
-    new.overrides.extend(order.configs.clone());
+    derived::overrule(&mut new.overrides, order.configs.clone());
     let oldest = new.retention_ms().map_or(0, |limit| host.now().wall - limit);
     let checks = (0..).zip(&slices).map(|(number, slice)| {
         verify(host, PartitionPath::new(folder, number), slice, oldest, point.leaves_out(topic, number))

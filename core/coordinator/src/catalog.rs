@@ -44,6 +44,11 @@ pub trait Catalog: Debug + Send + Sync {
         None
     }
 
+    /// An import that was read before this version adds no offset (rule E10).
+    fn import_floor(&self) -> u64 {
+        0
+    }
+
     /// Whether the metadata records the deletion of the topic `id`.
     fn has_deleted(&self, _id: TopicId) -> bool {
         false
@@ -84,6 +89,11 @@ pub trait Catalog: Debug + Send + Sync {
 
     /// The timing of `group`: `defaults`, changed by the group's own configuration.
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming;
+
+    /// Whether `group` has the settings of a queue that Kafka could not have.
+    fn protects_jobs(&self, _group: &str) -> bool {
+        false
+    }
 
     /// The settings of the share group `group`: `defaults`, changed by the group's own configuration.
     fn share_settings(&self, _group: &str, defaults: ShareSettings) -> ShareSettings {

@@ -64,6 +64,8 @@ pub struct ShareSettings {
     pub max_lock_duration: Duration,
     /// How many jobs a queue's worker may hold, however slow it is.
     pub concurrency: i64,
+    /// How many jobs it may hold, however fast it is.
+    pub max_jobs: i64,
 }
 
 impl ShareSettings {
@@ -185,6 +187,7 @@ impl Default for GroupConfig {
                 is_queue: false,
                 max_lock_duration: Duration::from_millis(ShareSettings::MAX_LOCK_MS.unsigned_abs()),
                 concurrency: 1,
+                max_jobs: i64::from(i32::MAX),
             },
         }
     }

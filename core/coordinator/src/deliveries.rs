@@ -42,7 +42,7 @@ pub(crate) struct Span {
     pub(crate) key: u64,
 }
 
-/// What the jobs of a span wait for.
+/// The event for which the jobs of a span wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hold {
     Nothing,

@@ -7,6 +7,7 @@ use millrace_mutation::mutation;
 use millrace_types::{Offset, TopicPartition};
 
 /// Offsets of one group at the source. Those of topics that are no longer mirrors are ignored.
+/// An adoption's import without offsets only checks the kind of the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Import {
     /// The epoch of this cluster's metadata before the offsets were read.

@@ -120,6 +120,10 @@ pub enum Mutation {
     TrustClassicSubscription,
     /// Adoption E10: an imported offset replaces any other, even one that was committed here.
     ImportOverCommit,
+    /// Adoption E10: a new coordinator takes an import from before the check of a promotion.
+    ImportBelowFloor,
+    /// Adoption E10: only the metadata hold the import floor.
+    ForgetImportFloor,
     /// Queues Q19: an import takes only the start offset.
     CarryOnlyStart,
     /// Queues Q19: an import writes its state before its pages, however many they are.

@@ -113,6 +113,16 @@ features! {
     SlowJobs = 4,
     /// One record stands for many transactional ids of a series.
     FoldedIds = 4,
+    /// Topics list their derived settings. Also the keys and values of Kafka that earlier releases refuse.
+    DerivedSettings = 4,
+    /// Data brokers hold witnesses by default, and partitions that lack a witness get one.
+    AutomaticWitnesses = 4,
+    /// The metadata holds the stage of each topic's return to its source.
+    ReturnStages = 4,
+    /// The metadata holds the epoch below which an import adds no offset to a group.
+    ImportFloor = 4,
+    /// A promotion carries the source's transactional ids and open transactions.
+    CarriedTransactions = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -375,6 +375,7 @@ impl Image {
     /// Inserts a topic, in place of the one with the same id if there is one.
     pub(crate) fn put(&mut self, mut topic: Topic) {
         topic.settings.origin = topic.origin();
+        topic.settings.carried = topic.carried_producers();
         let replaced = self.topic_by_id(topic.id).map_or(0, |old| old.partitions.len());
         self.partitions = self.partitions - replaced + topic.partitions.len();
         let topic = Arc::new(topic);
@@ -422,7 +423,7 @@ impl Image {
         let mut changed = Vec::new();
         for ById(topic) in self.by_id.iter() {
             let settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &layers);
-            let settings = TopicSettings { origin: topic.origin(), ..settings };
+            let settings = TopicSettings { origin: topic.origin(), carried: topic.carried_producers(), ..settings };
             if settings != topic.settings {
                 changed.push(Topic { settings, ..Topic::clone(topic) });
             }

@@ -80,6 +80,8 @@ pub enum Mutation {
     WitnessOnReplica,
     /// Placement: a broker with data holds witnesses, whatever `witness.placement` is.
     WitnessOnAnyBroker,
+    /// Membership J17: a partition gets a missing witness while it moves.
+    WitnessDuringMove,
     /// Placement: witness-only brokers are not preferred for witnesses.
     PassOverDedicated,
     /// Placement: the witness is in the rack of a replica although there is another rack.
@@ -157,6 +159,8 @@ pub enum Mutation {
     RepeatNumbersOfLostTopic,
     /// Queues Q15: a change that drops jobs or breaks their order needs no force.
     UnguardedQueues,
+    /// Adoption E9: a change of a topic's settings drops the derived ones, such as the retention of its source.
+    ForgetDerivedSettings,
 }
 
 impl Mutation {

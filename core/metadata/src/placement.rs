@@ -7,6 +7,7 @@ use millrace_types::BrokerId;
 use crate::broker::Broker;
 use crate::config::WitnessPlacement;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::topic::Assignment;
 
 /// The partitions to place.
@@ -163,6 +164,13 @@ impl<'a> Witnesses<'a> {
         needs_witness(replicas.len()).then(|| choose(&self.dedicated).or_else(|| choose(&self.others))).flatten()
     }
 
+    /// The unreachable data brokers. A reassignment need not wait for one as its witness, since that can follow later
+    /// (membership J17).
+    pub(crate) fn postponed(&self) -> impl Iterator<Item = BrokerId> {
+        let follows = self.image.membership().supports(Feature::AutomaticWitnesses);
+        self.others.iter().map(|(id, _)| *id).filter(move |id| follows && self.image.is_unreachable(*id))
+    }
+
     /// If the loss of one rack would stop the partition, chooses a broker for its `witness` with which it would not.
     pub(crate) fn safer(
         &self,
@@ -187,8 +195,9 @@ fn dedicated_brokers(image: &Image) -> Vec<RackedBroker<'_>> {
 
 /// Whether brokers with data may hold witnesses, too.
 #[mutation(WitnessOnAnyBroker => true)]
-fn may_share_data_brokers(image: &Image) -> bool {
-    image.defaults().witness_placement == WitnessPlacement::Any
+pub(crate) fn may_share_data_brokers(image: &Image) -> bool {
+    let by_default = image.membership().supports(Feature::AutomaticWitnesses);
+    image.defaults().witness_placement.map_or(by_default, |chosen| chosen == WitnessPlacement::Any)
 }
 
 /// Whether a partition with this many replicas needs a witness, which it does if the number is even.

@@ -266,7 +266,8 @@ fn approximate_size(change: &Change) -> usize {
         }
         Change::Security(change) => 256 + change.approximate_size(),
         Change::Adoption(AdoptionChange::Adopt(_, topic)) => {
-            512 + 64 * (topic.stopped.len() + topic.returned.len() + topic.stray.len()) + 256 * topic.gaps.len()
+            let rows = topic.stopped.len() + topic.returned.len() + topic.stray.len() + 2 * topic.carried.len();
+            512 + 64 * rows + 256 * topic.gaps.len()
         }
         _ => 256,
     }

@@ -27,4 +27,7 @@ pub trait LocalCluster: Clock {
 
     /// Asks all brokers for the bytes that fit beside the reserve of their disks. One that does not answer is missing.
     fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>>;
+
+    /// Asks all brokers whether one of them runs a `return`.
+    fn is_returning(&self) -> LocalBoxFuture<'_, bool>;
 }

@@ -8,6 +8,7 @@ mod change;
 pub mod compare;
 pub mod error;
 pub mod executor;
+mod fence;
 pub mod fetcher;
 pub mod host;
 pub mod job;

@@ -30,6 +30,22 @@ pub enum Mutation {
     QueueWithoutSettings,
     /// A queue that the source has deleted keeps its settings (rule E18).
     KeepDeletedQueue,
+    /// A mirror deletes records as soon as the source has (rule E3).
+    DeleteWithSource,
+    /// Offsets are imported although a stopped mirror may lack the output for them (rule E10).
+    ImportPastStop,
+    /// A failed `return` leaves the source without its fence (rule E15).
+    FailedReturnLiftsFence,
+    /// The metadata do not tell a failed `return` from a finished one (rule E15).
+    ReturnWithoutStages,
+    /// A killed `return` leaves the source without its fence (rule E15).
+    KilledReturnLiftsFence,
+    /// A `return` over a new link takes no notice of compacted offsets (rule E15).
+    ReturnWithoutTombstones,
+    /// A checked promotion keeps the records that the source has deleted (rule E3).
+    PromoteDeletedRecords,
+    /// `return` leaves out the records that a carried transaction has below the cut (rule E17).
+    ReturnOnlyAboveCut,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -1,5 +1,8 @@
 //! Lists the effects of a link without changing anything, and starts a link (rule E1).
 
+mod rehearsal;
+mod versions;
+
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
 use millrace_client::ClientConfig;
@@ -8,11 +11,13 @@ use millrace_metadata::config::{CLEANUP_POLICY, DELETE_RETENTION_MS};
 use millrace_metadata::{SettingsCopier, check_link};
 use millrace_types::acl::{Acl, Operation};
 
+pub use self::versions::OLDEST_VERSIONS;
 use crate::change::scope::{Scope, compile, mirrors, ordinary, returned};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
 use crate::host::LocalCluster;
+use crate::promotion::foresee_lost;
 use crate::readiness::access::{self, Access};
 use crate::readiness::{CheckResults, Condition, FailedCondition, Step, queues, records, setup, space};
 use crate::source::{self, Cluster, End};
@@ -23,7 +28,7 @@ const SHORT_DELETE_RETENTION_MS: i64 = 3_600_000;
 const NOT_CARRIED: [&str; 5] = [
     "SCRAM passwords, which the source does not reveal: set them here",
     "Kerberos, delegation tokens, super users and certificates: configure the logins here",
-    "transactional ids and their epochs: a transactional producer starts anew, and only a fence stops it at the source",
+    "transactional ids, until a checked promotion carries them. Only a fence stops their producers at the source",
     "the members of groups, and the settings of consumer groups: members join again",
     "the locks of share groups: running jobs are delivered again",
 ];
@@ -131,7 +136,7 @@ pub fn plan<'a>(
         let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
         plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
         errors.extend(unread);
-        queues::deliveries(&scope.image, &groups, &mut checks);
+        rehearsal::look(source, here, &link, &cluster, &groups, &mut checks).await?;
         plan.add_access(
             &scope,
             access::look(source, &scope, &cluster, &names, &groups, &mut checks).await,
@@ -139,7 +144,7 @@ pub fn plan<'a>(
         );
         let quotas = setup::of_cluster(&mut checks, Condition::Source, source::quotas(source).await);
         plan.quotas = quotas.flatten().map_or(0, |all| all.len());
-        open_transactions(source, &cluster, &names, &mut checks).await;
+        open_transactions(source, here, &cluster, &names, &mut checks).await;
         let kept: Vec<_> = mirrors(&scope.image).into_iter().filter(|topic| scope.has_adopted(topic)).collect();
         if !kept.is_empty() {
             records::known(&kept, &here.reports().await, &mut checks);
@@ -158,6 +163,8 @@ pub fn plan<'a>(
         let is_idle = !exclude.is_empty() && !ordinary(&cluster).any(|name| excluding.matches(name));
         plan.warnings.extend(is_idle.then(|| format!("the exclusion {exclude:?} matches no topic")));
         plan.warnings.extend(returned(scope.image.topics().filter(|topic| scope.has_adopted(topic))));
+        plan.warnings.extend(versions::warning(source).await);
+        plan.warnings.extend(source::hidden_ids(source).await);
         if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
             let text =
                 "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
@@ -196,7 +203,13 @@ fn link(name: &str, addresses: &[String], topics: Selection<'_>, cluster_id: &st
 }
 
 /// One look cannot tell a transaction that hangs from one that is about to end, so it names both.
-async fn open_transactions(source: &dyn Brokers, cluster: &Cluster, names: &[&str], checks: &mut CheckResults<'_>) {
+async fn open_transactions(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    cluster: &Cluster,
+    names: &[&str],
+    checks: &mut CheckResults<'_>,
+) {
     let high = source::ends(source, cluster, names, End::High).await;
     let stable = source::ends(source, cluster, names, End::Stable).await;
     for name in names {
@@ -206,6 +219,7 @@ async fn open_transactions(source: &dyn Brokers, cluster: &Cluster, names: &[&st
             checks.add(Condition::OpenTransactions, open.map(|(at, _)| format!("{name}-{number} from offset {at}")));
         }
     }
+    foresee_lost(source, here, cluster, names, checks).await;
 }
 
 fn looks_like_glob(pattern: &str) -> Option<String> {
@@ -238,7 +252,6 @@ impl Plan {
     ) -> Result<Vec<Error>> {
         let mut wanted = topics::read(source, &scope.image, cluster, names).await?;
         let (carrier, mut errors) = (SettingsCopier::new(&scope.image), std::mem::take(&mut wanted.errors));
-        setup::of_topics(&wanted, checks);
         queues::schemas(scope, cluster, &wanted.topics, checks);
         let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
         let unreadable = names.iter().filter(|name| is_unreadable(name));

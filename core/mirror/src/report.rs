@@ -26,6 +26,9 @@ pub struct Report {
     pub cut: Option<Offset>,
     /// The transactions that this leader has aborted at the cut, each with its first offset.
     pub aborted: Vec<(ProducerId, Offset)>,
+    /// A mirror's open transactions: producer, epoch and first offset. A broker of an earlier release tells none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open: Vec<(ProducerId, i16, Offset)>,
     /// The source's high watermark, as this leader last saw it.
     pub source_end: Option<Offset>,
     /// The source's leader epoch in which the last batches are known to be equal (rule E8).

@@ -73,6 +73,9 @@ impl Answer {
             }
             Self::Partition(PartitionAnswer::MarkerCommitted { span, .. }) => marker_answer(&span),
             Self::Group(GroupResponse::MarkerWritten(Some(span))) => marker_answer(&span),
+            Self::Transaction(TransactionResponse::Imported(results)) => {
+                RoutedAnswer::Data(results.into_iter().map(|result| result as u8).collect())
+            }
             Self::Transaction(TransactionResponse::Ended(outcome)) => {
                 RoutedAnswer::Data(vec![u8::from(outcome == TransactionOutcome::Commit)].into())
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_coordinator::{Backlog, DelayCapacity};
-use millrace_types::{Instant, Offset, Timestamp, TopicPartition};
+use millrace_types::{Instant, LeaderEpoch, Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
 /// How long a coordinator's report of its room holds. Each fetch renews or ends it, so this matters once a group has no
@@ -43,6 +43,10 @@ pub(crate) struct Unread {
     /// The queue's room in bytes, and the number of partitions that share it.
     pub(crate) room: i64,
     pub(crate) partitions: i64,
+    /// The epoch in which this broker has counted them.
+    pub(crate) epoch: Option<LeaderEpoch>,
+    /// The log's start, if delayed jobs of an earlier leader may lie before `from`. The next answer counts them.
+    pub(crate) inherited: Option<Offset>,
 }
 
 impl UnreadDelays {
@@ -54,9 +58,17 @@ impl UnreadDelays {
         })
     }
 
+    /// The number and the offsets of an ordered queue's jobs. It cannot pass a surplus, so it must keep room for them.
+    pub(crate) fn claim(&self, whose: &GroupInPartition, now: Timestamp) -> Option<[i64; 3]> {
+        let it = self.0.get(whose).filter(|it| it.is_ordered && it.due > now && it.jobs >= OWN_JOBS)?;
+        Some([it.jobs, it.from, it.to])
+    }
+
     /// Adds the jobs of a `batch`. Its room holds until the coordinator has answered.
     pub(crate) fn add(&mut self, whose: GroupInPartition, batch: Unread, now: Timestamp) {
-        let sum = self.0.get(&whose).filter(|old| old.due > now).map_or(batch, |old| Unread {
+        let old = self.0.get(&whose).filter(|old| old.due > now && old.epoch == batch.epoch);
+        let sum = old.map_or(batch, |old| Unread {
+            inherited: old.inherited,
             jobs: old.jobs + batch.jobs,
             from: old.from,
             due: old.due.max(batch.due),
@@ -71,6 +83,11 @@ impl UnreadDelays {
     /// Takes a coordinator's answer about a log that ends at `log_end`.
     pub(crate) fn answered(&mut self, whose: &GroupInPartition, backlog: &Backlog, log_end: Offset) {
         if let Some(it) = self.0.get_mut(whose) {
+            if let Some(start) = it.inherited.take() {
+                // Any unread record may be delayed.
+                let unread = (it.from - backlog.next.max(start)).max(0);
+                (it.jobs, it.from) = (it.jobs + unread, it.from - unread);
+            }
             (it.from, it.room) = (it.from.max(backlog.next).min(log_end), backlog.delay_room);
             // A counted batch may have been refused later.
             it.to = it.to.min(log_end);
@@ -105,6 +122,20 @@ mod tests {
     use millrace_types::TopicId;
 
     use super::*;
+
+    #[test]
+    fn a_new_leader_counts_the_unread_jobs_of_earlier_ones() {
+        let (at, queues) = (TopicPartition::new(TopicId(uuid::Uuid::nil()), 0), [Arc::<str>::from("q")]);
+        let (whose, mut unread) = ((at, Arc::clone(&queues[0])), UnreadDelays::default());
+        for (epoch, inherited, next, is_full) in
+            [(1, None, 0, false), (3, Some(0), 0, true), (5, Some(0), 1_900, false)]
+        {
+            let batch = Unread { jobs: 1, from: 2_000, to: 2_001, due: 9, ..Unread::default() };
+            unread.add(whose.clone(), Unread { epoch: Some(epoch), inherited, ..batch }, 0);
+            unread.answered(&whose, &Backlog { next, delay_room: 40_000, ..Backlog::default() }, 2_001);
+            assert_eq!(unread.is_full(at, &queues, 0), is_full);
+        }
+    }
 
     #[test]
     fn unread_delayed_jobs_fill_the_room_until_they_are_read_or_due() {

@@ -22,6 +22,8 @@ const MAX_LOGGERS: usize = 1_000;
 pub enum Level {
     /// Nothing is logged.
     Off,
+    /// Errors too, since the broker has no higher severity.
+    Fatal,
     /// Errors.
     Error,
     /// Warnings.
@@ -40,6 +42,7 @@ impl Level {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "OFF",
+            Self::Fatal => "FATAL",
             Self::Error => "ERROR",
             Self::Warn => "WARN",
             Self::Info => "INFO",
@@ -48,11 +51,11 @@ impl Level {
         }
     }
 
-    /// Parses the name of a level that a client may set. The broker has no level above `ERROR`, so `FATAL` means
-    /// `ERROR`.
+    /// Parses the name of a level that a client may set.
     pub(crate) fn settable(name: &str) -> Option<Self> {
-        let level = if name == "FATAL" { "ERROR" } else { name };
-        [Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace].into_iter().find(|known| known.name() == level)
+        [Self::Fatal, Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace]
+            .into_iter()
+            .find(|known| known.name() == name)
     }
 }
 

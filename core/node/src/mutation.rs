@@ -119,6 +119,8 @@ pub enum Mutation {
     FetchBeforeDue,
     /// Queues Q4: a scheduled topic trusts the greatest timestamp in the header of a compressed batch.
     TrustDueTimeOfHeader,
+    /// A compressed batch is stored without a look at its records.
+    TrustCompressedHeader,
     /// Queues Q17: every share group gets the jobs that one queue has sent again.
     RedriveToAllGroups,
 }

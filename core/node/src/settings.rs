@@ -44,6 +44,8 @@ pub struct Settings {
     pub remote_cache_bytes: usize,
     /// Whether consumers are directed to a follower in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
+    /// Whether the records of each compressed batch are read (`compressed.batch.check.enable`).
+    pub checks_compressed: bool,
     /// The maximum number of fetch sessions in the cache (`max.incremental.fetch.session.cache.slots`).
     pub max_incremental_fetch_session_cache_slots: usize,
     /// The maximum number of partitions in one DescribeTopicPartitions response (`max.request.partition.size.limit`).
@@ -203,6 +205,7 @@ impl Settings {
             // A negative value means no bound, as in Kafka.
             queued_max_request_bytes: usize::try_from(config.get(QUEUED_MAX_REQUEST_BYTES)).unwrap_or(usize::MAX),
             budget: config.clone(),
+            checks_compressed: config.get(COMPRESSED_BATCH_CHECK_ENABLE),
             max_in_flight_requests: size(CONNECTION_MAX_IN_FLIGHT_REQUESTS),
             principal_max_in_flight_bytes: int(config.get(PRINCIPAL_MAX_IN_FLIGHT_BYTES)).unsigned_abs(),
             quota_samples: int(config.get(QUOTA_WINDOW_NUM)).unsigned_abs(),

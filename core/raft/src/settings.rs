@@ -41,6 +41,8 @@ pub struct Settings {
     pub ack_policy: AckPolicy,
     /// `min.insync.replicas`, at least 1. The effective value is capped at the number of data voters.
     pub min_in_sync: usize,
+    /// The least value of that cap, for a move that passes through fewer data voters than it begins and ends with.
+    pub kept_copies: u8,
     /// Whether records must be flushed before they are acknowledged ([`FlushMode`]).
     pub flush: FlushMode,
     /// How a leader is elected when too many voters may have lost acknowledged records ([`UncleanRecovery`]).
@@ -76,6 +78,7 @@ impl Default for Settings {
         Self {
             ack_policy: AckPolicy::InSync,
             min_in_sync: 1,
+            kept_copies: 0,
             flush: FlushMode::Durable,
             unclean_recovery: UncleanRecovery::Unanimous,
             marks_losses: false,

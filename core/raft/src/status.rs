@@ -182,6 +182,12 @@ impl Raft {
         self.state.is_reachable(key)
     }
 
+    /// Whether this replica leads, and has not reached `key` for `replica.lag.time.max.ms`.
+    #[must_use]
+    pub fn is_long_absent(&self, key: ReplicaKey, now: Instant) -> bool {
+        self.role.as_leader().is_some_and(|leader| leader.is_long_absent(key, now, &self.state))
+    }
+
     /// The high watermark.
     #[must_use]
     pub const fn high_watermark(&self) -> Offset {

@@ -13,7 +13,7 @@ pub(crate) enum Stage {
     Waiting,
     /// The source's batches.
     Copying,
-    /// The markers that abort the transactions which are open at this cut.
+    /// The markers that abort the transactions which are open at this cut, and are not carried.
     Closing(Offset),
     /// The writes of clients. A topic that is not adopted has no other stage.
     Writing,

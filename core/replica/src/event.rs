@@ -25,6 +25,9 @@ pub struct TargetVoters {
     pub epoch: Option<u64>,
     /// Whether the reassignment began at an only replica, whose broker has another data directory now.
     pub is_source_lost: bool,
+    /// While the witness's broker gets a replica: the lesser of the numbers of replicas before and after the move,
+    /// otherwise 0. `min.insync.replicas` is capped no lower, so a lost replica may leave before its successor votes.
+    pub kept_copies: u8,
 }
 
 impl From<Vec<Voter>> for TargetVoters {

@@ -52,6 +52,7 @@ struct MemberView<'a> {
     successors: Vec<ReplicaKey>,
     is_reachable: &'a dyn Fn(ReplicaKey) -> bool,
     has_caught_up: &'a dyn Fn(ReplicaKey) -> bool,
+    is_long_absent: &'a dyn Fn(ReplicaKey) -> bool,
 }
 
 impl Default for Members {
@@ -69,6 +70,12 @@ impl Members {
 
     pub(crate) const fn target(&self) -> &TargetVoters {
         &self.target
+    }
+
+    /// The least cap of `min.insync.replicas` on the way to the target.
+    #[mutation(AcknowledgeAloneInMove => 0)]
+    pub(crate) fn kept_copies(&self) -> u8 {
+        self.target.kept_copies
     }
 
     /// When to retry the membership change.
@@ -91,6 +98,7 @@ impl Members {
         }
         let members = state.raft.configuration();
         let (is_reachable, has_caught_up) = (|key| state.raft.is_reachable(key), |key| state.raft.has_caught_up(key));
+        let is_long_absent = |key| state.raft.is_long_absent(key, now.instant);
         let known = || MemberView {
             members,
             me: state.raft.me().key,
@@ -98,6 +106,7 @@ impl Members {
             successors: state.raft.successors(),
             is_reachable: &is_reachable,
             has_caught_up: &has_caught_up,
+            is_long_absent: &is_long_absent,
         };
         let is_settled = members.learners.is_empty() && members.voters == self.target.voters;
         let step = if is_settled { Step::None } else { self.step(&known()) };
@@ -144,7 +153,8 @@ impl Members {
         if let Some(stray) = self.stray_learner(members) {
             return Step::Take(Change::RemoveLearner(stray));
         }
-        if let Some(becomes) = self.data().find(|voter| members.is_witness(voter.key)) {
+        let displaced = self.data().find(|voter| members.is_witness(voter.key));
+        if let Some(becomes) = displaced.filter(|_| can_spare_witness(known)) {
             // The target turns the witness (a voter without records) into a data replica. That replica starts with an
             // empty log and must catch up as a learner, so remove the witness from the voters first.
             return Step::Take(Change::RemoveVoter(becomes.key));
@@ -173,10 +183,15 @@ impl Members {
         // Let only one learner catch up at a time. If the existing learners are all unreachable, a reachable replica
         // may be added beside them.
         if !members.learners.iter().any(|key| is_reachable(*key)) {
-            let absent = || missing().filter(|key| !members.learners.contains(key));
+            let absent = || missing().filter(|key| !members.is_member(*key));
             let first = || absent().next().filter(|_| members.learners.is_empty());
             if let Some(next) = absent().find(|key| is_reachable(*key)).or_else(first) {
                 return Step::Take(Change::AddLearner(next));
+            }
+            // Only the witness's broker can take a copy, and the majority needs the witness until a lost voter is out.
+            let may_shrink = displaced.is_some() && self.target.kept_copies > 0;
+            if let Some(lost) = leaving_data().find(|voter| may_shrink && (known.is_long_absent)(voter.key)) {
+                return Step::Take(Change::RemoveVoter(lost.key));
             }
         }
         if missing().next().is_some() {
@@ -253,6 +268,12 @@ impl Members {
     }
 }
 
+/// Whether the reachable data voters are a majority without the witness.
+fn can_spare_witness(known: &MemberView<'_>) -> bool {
+    let reachable = known.members.data_voters().filter(|key| (known.is_reachable)(*key)).count();
+    2 * reachable > known.members.data_voters().count()
+}
+
 /// Whether records need as many copies with one data voter less. The number is capped at the data voters, so the leader
 /// would otherwise acknowledge records with fewer copies than `min.insync.replicas` until the promotion.
 #[mutation(DipBelowMinimum => true)]
@@ -306,7 +327,7 @@ mod tests {
         unreachable: &[i32],
     ) -> Vec<(Change, usize)> {
         let mut subject = Members::default();
-        subject.set_target(to.into());
+        subject.set_target(TargetVoters { voters: to, kept_copies: 2, ..TargetVoters::default() });
         let (mut members, mut steps) = (Configuration::first(from), Vec::new());
         let mut me = members.data_voters().find(|key| key.broker == BrokerId(leader)).expect("a voter");
         let is_reachable = |key: ReplicaKey| !unreachable.contains(&key.broker.0);
@@ -319,6 +340,7 @@ mod tests {
                 successors,
                 is_reachable: &is_reachable,
                 has_caught_up: &|key| is_reachable(key),
+                is_long_absent: &|key| !is_reachable(key),
             };
             match subject.step(&known) {
                 Step::Take(step) => {
@@ -384,6 +406,17 @@ mod tests {
     }
 
     #[test]
+    fn a_witness_keeps_its_vote_while_the_majority_needs_it() {
+        let moved = |to: &[i32], down: &[i32]| shown(&walk(voters(&[(1, 1), (2, 1)], Some((3, 1))), on(to), 1, down));
+        assert_eq!(moved(&[1, 2, 3], &[]), "-3 +l3 +3");
+        assert_eq!(moved(&[1, 2, 3], &[2]), "", "a replica that stays is awaited");
+        assert_eq!(moved(&[1, 3], &[2]), "-2 -3 +l3 +3");
+        assert_eq!(moved(&[1, 3, 4], &[2]), "+l4 +4 -3 +l3 +3 -2", "another broker copies first");
+        assert_eq!(moved(&[3, 4], &[2]), "+l4 +4 -3 -2 +l3 +3 -1");
+        assert_eq!(moved(&[1, 4], &[2, 4]), "+l4", "the lost replica is not in the way");
+    }
+
+    #[test]
     fn no_replica_is_left_alone_with_a_witness() {
         let from = || voters(&[(1, 1), (2, 1)], Some((3, 1)));
         assert_eq!(shown(&walk(from(), on(&[1]), 1, &[])), "-3 -2");
@@ -441,6 +474,7 @@ mod tests {
                 successors: Vec::new(),
                 is_reachable,
                 has_caught_up,
+                is_long_absent: &|_| false,
             })
         };
         assert_eq!(step(&subject, &members), Step::None, "the target is not known");

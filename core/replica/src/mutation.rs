@@ -67,6 +67,8 @@ pub enum Mutation {
     GrowFirst,
     /// A replaced voter is removed first although records then need fewer copies than `min.insync.replicas`.
     DipBelowMinimum,
+    /// A move to the witness's broker lowers the copies that records need, once a lost replica has no vote.
+    AcknowledgeAloneInMove,
     /// A restored replica elects itself because it was the only voter when the copy was taken (rule R22).
     LeadByRestoredConfiguration,
     /// A truncation removes committed records without setting them aside (rule R23).
@@ -165,6 +167,8 @@ pub enum Mutation {
     CopyBeforeConfigurationHeld,
     /// Transactions that are open at the cut stay open (rule E11).
     PromoteOpenTransaction,
+    /// A carried transaction is aborted at the cut (rule E17).
+    AbortCarriedTransaction,
     /// A log is opened again while jobs of the failed log are under way (rule R28).
     ReopenDuringJobs,
     /// A replica that has lost acknowledged records at a reopening stays in its epoch (rule R28).

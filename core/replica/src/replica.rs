@@ -240,7 +240,8 @@ impl Replica {
 
     /// The settings of the consensus.
     fn settings(&self) -> Settings {
-        consensus::settings(self.state.log.stored().config(), self.replication, &self.timing)
+        let of_topic = consensus::settings(self.state.log.stored().config(), self.replication, &self.timing);
+        Settings { kept_copies: self.members.kept_copies(), ..of_topic }
     }
 
     /// Asks the host to wake the replica at `next`, unless an earlier timer is already set.
@@ -286,7 +287,7 @@ impl Replica {
             ReplicaEvent::Refetch => self.deliver_running(now, Event::Refetch, out),
             ReplicaEvent::Hint { leader, epoch } => self.deliver_running(now, Event::Hint { leader, epoch }, out),
             ReplicaEvent::Transfer { to } => self.deliver_running(now, Event::Transfer { to }, out),
-            ReplicaEvent::Target(target) => self.members.set_target(target),
+            ReplicaEvent::Target(target) => self.retarget(now, target, out),
             ReplicaEvent::Retire(retires) => self.state.lifecycle.set_retires(retires),
             ReplicaEvent::Change(change) => self.deliver_running(now, Event::Change(change), out),
             ReplicaEvent::Force { token, .. } if self.repairs_corrupt_range() && !self.state.is_alone() => {
@@ -415,6 +416,18 @@ impl Replica {
         self.queues.iter_mut().for_each(|queues| queues.begin_again());
         self.replication = replication;
         self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
+        self.configure_consensus(now, out);
+    }
+
+    fn retarget(&mut self, now: Now, target: crate::TargetVoters, out: &mut Vec<ReplicaEffect>) {
+        let before = self.members.kept_copies();
+        self.members.set_target(target);
+        if self.members.kept_copies() != before {
+            self.configure_consensus(now, out);
+        }
+    }
+
+    fn configure_consensus(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if matches!(self.state.lifecycle.phase(), Phase::Opened | Phase::Running | Phase::Stopping) {
             self.deliver(now, Event::Configure(self.settings()), out);
         }

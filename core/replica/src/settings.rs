@@ -49,6 +49,8 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         }),
         tier: topic.tier.clone(),
         gone_folder: topic.gone_folder,
+        carried: (topic.origin != Origin::Mirror || !image.membership().supports(Feature::CarriedTransactions))
+            .then(|| topic.carried.clone().unwrap_or_default()),
         max_message_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
         index_interval_bytes: u32::try_from(topic.index_interval_bytes).unwrap_or(0),
         // A store that lost acknowledged records would give a lock to a second holder, with the same token.

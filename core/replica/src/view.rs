@@ -306,7 +306,8 @@ impl PartitionView {
         set_flag(&self.has_cut, has_cut);
     }
 
-    pub(crate) fn set_cut(&self, cut: Option<Offset>) {
+    /// Publishes the cut.
+    pub fn set_cut(&self, cut: Option<Offset>) {
         self.cut.store(cut.unwrap_or(-1), Ordering::Release);
     }
 

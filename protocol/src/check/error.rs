@@ -79,7 +79,7 @@ pub enum BatchError {
         earliest: Timestamp,
         /// The latest allowed timestamp.
         latest: Timestamp,
-        /// The indexes of all records with such a timestamp, from 0. Empty if only the header was checked.
+        /// The indexes of all records with such a timestamp, from 0.
         records: Vec<i32>,
     },
     /// A client has set the timestamp type LogAppendTime, which only a leader may set.

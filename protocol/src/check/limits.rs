@@ -36,21 +36,31 @@ pub struct BatchLimits {
     pub is_conditional: bool,
     /// Whether the topic validates the schemas of keys, and those of values.
     pub has_schemas: [bool; 2],
+    /// Whether the header is compared with the records even if they are compressed (`compressed.batch.check.enable`).
+    /// It is off by default, since the broker's own batches need no such check.
+    pub distrust_headers: bool,
 }
 
 impl BatchLimits {
-    /// Whether the check must read every record, even in a compressed batch. This is so if the topic requires keys, has
+    /// Whether the check must hold all records of a compressed batch in memory. This is so if the topic requires keys, has
     /// conditional appends, validates schemas, or limits the age of the producer's timestamps.
     pub(super) fn concern_records(&self) -> bool {
         let bounded_below = self.timestamp_type == TimestampType::CreateTime && self.before_max_ms != i64::MAX;
         self.require_key || self.is_conditional || self.has_schemas != [false; 2] || bounded_below
     }
 
-    /// Whether the batch's greatest timestamp must be computed from its records. This is so if the max timestamp in the
-    /// header is implausible or outside the allowed range.
-    pub(super) fn distrust_max_timestamp(&self, header: &BatchHeader, now: Timestamp) -> bool {
+    /// Whether compressed records must be read to confirm `header`. A max timestamp that is implausible or outside the
+    /// allowed range is never trusted.
+    pub(super) fn distrust(&self, header: &BatchHeader, now: Timestamp) -> bool {
         let is_plausible = || header.has_max_timestamp() && self.check_timestamp(header.max_timestamp, now).is_ok();
-        self.timestamp_type == TimestampType::CreateTime && !is_plausible()
+        self.distrust_headers || (self.timestamp_type == TimestampType::CreateTime && !is_plausible())
+    }
+
+    /// Whether the base timestamp is later than all records. Indexes and retention would take it for the batch's time.
+    pub(super) fn needs_new_base(&self, header: &BatchHeader, max_timestamp: Timestamp) -> bool {
+        self.distrust_headers
+            && self.timestamp_type == TimestampType::CreateTime
+            && BatchHeader { max_timestamp, ..*header }.latest_timestamp() > max_timestamp
     }
 
     /// Maximum bytes of a compressed batch's records after decompression.
@@ -86,6 +96,7 @@ impl Default for BatchLimits {
             allow_zstd: true,
             is_conditional: false,
             has_schemas: [false; 2],
+            distrust_headers: false,
         }
     }
 }

@@ -68,22 +68,23 @@ pub(super) fn check_fields(header: &BatchHeader, limits: &BatchLimits) -> Result
     Ok(())
 }
 
-/// Checks the decompressed records of a batch and returns their greatest timestamp, or -1 if no record has one. Each
-/// record must be well-formed, offsets must count up from 0, and no bytes may follow the last record.
+/// Checks the decompressed records of a batch. Each must be well-formed, and no bytes may follow the last one.
+///
+/// Returns their greatest timestamp, or -1 if no record has one, and whether their offsets count up from 0.
 pub(super) fn check_records(
     header: &BatchHeader,
     records: &[u8],
     limits: &BatchLimits,
     now: Timestamp,
-) -> Result<Timestamp, BatchError> {
+) -> Result<(Timestamp, bool), BatchError> {
     let is_stamped = limits.timestamp_type == TimestampType::LogAppendTime;
     // Saturate: an overflowing sum could otherwise wrap around into the allowed range of timestamps.
     let timestamp_of = |record: &RawRecord<'_>| header.base_timestamp.saturating_add(record.timestamp_delta);
     let mut rest = records;
-    let mut max_timestamp = -1;
+    let (mut max_timestamp, mut is_numbered) = (-1, true);
     for at in 0..header.records {
         let record = RawRecord::take(&mut rest).ok();
-        let record = record.filter(|record| record.offset_delta == at && record.has_valid_headers());
+        let record = record.filter(RawRecord::has_valid_headers);
         let record = record.ok_or(RecordError::Malformed { at })?;
         if limits.require_key && record.key.is_none() {
             return Err(BatchError::MissingKey { records: offenders(at, rest, |record| record.key.is_none()) });
@@ -95,9 +96,29 @@ pub(super) fn check_records(
             }
             return Err(error);
         }
+        if !is_stamped && header.base_timestamp.checked_add(record.timestamp_delta).is_none() {
+            return Err(RecordError::Malformed { at }.into());
+        }
+        is_numbered &= record.offset_delta == at;
         max_timestamp = max_timestamp.max(timestamp);
     }
-    if rest.is_empty() { Ok(max_timestamp) } else { Err(RecordError::Trailing { bytes: rest.len() }.into()) }
+    if rest.is_empty() {
+        Ok((max_timestamp, is_numbered))
+    } else {
+        Err(RecordError::Trailing { bytes: rest.len() }.into())
+    }
+}
+
+/// Writes well-formed `records` anew, with offsets from 0, and makes the first one's timestamp the base in `header`.
+#[cold]
+pub(super) fn renumber(header: &mut BatchHeader, mut records: &[u8]) -> Vec<u8> {
+    let (mut out, mut first) = (Vec::with_capacity(records.len()), None);
+    for (at, mut record) in (0..).zip(std::iter::from_fn(|| RawRecord::take(&mut records).ok())) {
+        record.offset_delta = at;
+        record.put(&mut out, record.timestamp_delta.wrapping_sub(*first.get_or_insert(record.timestamp_delta)));
+    }
+    header.base_timestamp = header.base_timestamp.wrapping_add(first.unwrap_or(0));
+    out
 }
 
 /// Returns the index `first` of a record that breaks a rule, and the indexes of the records in `rest` that break it too.

@@ -232,7 +232,7 @@ fn a_batch_without_timestamps_keeps_none() {
 }
 
 #[test]
-fn the_first_timestamp_counts_if_the_records_are_too_large_to_decompress() {
+fn the_greatest_timestamp_is_found_in_records_that_do_not_fit_into_memory() {
     let value = vec![0; 1 << 20];
     let builder = (0..65).fold(BatchBuilder::new(NOW, Codec::Zstd), |batch, _| batch.push(None, Some(&value)));
     let sent = changed(&builder.build().expect("builds"), |header| header.max_timestamp = -1);
@@ -264,6 +264,8 @@ proptest! {
             }
         }
         let limits = BatchLimits { before_max_ms: 1, ..BatchLimits::default() };
+        let _ = ValidBatches::check(Bytes::from(bytes.clone()), &limits, NOW);
+        let limits = BatchLimits { distrust_headers: true, ..BatchLimits::default() };
         let _ = ValidBatches::check(Bytes::from(bytes.clone()), &limits, NOW);
         if let Ok(iter) = RecordIter::new(&Bytes::from(bytes)) {
             prop_assert!(iter.take(100).count() <= 100);

@@ -3,6 +3,8 @@
 //! The layout is the 16 bytes of [`HEADER`], then blocks of (length of 4 bytes, raw snappy). Some clients write a
 //! single raw block without the header, so both are accepted.
 
+use std::io::{self, BufRead, Read};
+
 use super::{Codec, CodecError, malformed};
 
 /// Magic, version 1, lowest compatible version 1.
@@ -27,20 +29,71 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError
 
 /// Decompresses `bytes` to at most `limit` bytes.
 pub(super) fn decompress(bytes: &[u8], limit: usize) -> Result<Vec<u8>, CodecError> {
-    let mut out = Vec::new();
-    if !bytes.starts_with(&HEADER[..MAGIC_LEN]) {
-        append_block(bytes, limit, &mut out)?;
-        return Ok(out);
+    let mut stream = Stream::new(bytes, limit)?;
+    while stream.has_blocks() {
+        stream.append_next()?;
     }
-    let mut blocks = bytes.get(HEADER.len()..).ok_or_else(|| truncated("snappy header"))?;
-    while !blocks.is_empty() {
-        let (length, rest) = blocks.split_first_chunk::<4>().ok_or_else(|| truncated("snappy block length"))?;
+    Ok(stream.plain)
+}
+
+/// Decompresses one block at a time.
+pub(super) struct Stream<'a> {
+    raw: Option<&'a [u8]>,
+    blocks: &'a [u8],
+    plain: Vec<u8>,
+    consumed: usize,
+    limit: usize,
+}
+
+impl<'a> Stream<'a> {
+    /// Opens a stream that holds at most `limit` decompressed bytes.
+    pub(super) fn new(bytes: &'a [u8], limit: usize) -> Result<Self, CodecError> {
+        let mut stream = Self { raw: None, blocks: &[], plain: Vec::new(), consumed: 0, limit };
+        if bytes.starts_with(&HEADER[..MAGIC_LEN]) {
+            stream.blocks = bytes.get(HEADER.len()..).ok_or_else(|| truncated("snappy header"))?;
+        } else {
+            stream.raw = Some(bytes);
+        }
+        Ok(stream)
+    }
+
+    const fn has_blocks(&self) -> bool {
+        self.raw.is_some() || !self.blocks.is_empty()
+    }
+
+    fn append_next(&mut self) -> Result<(), CodecError> {
+        if let Some(block) = self.raw.take() {
+            return append_block(block, self.limit, &mut self.plain);
+        }
+        let (length, rest) = self.blocks.split_first_chunk::<4>().ok_or_else(|| truncated("snappy block length"))?;
         let length = u32::from_be_bytes(*length) as usize;
         let (block, rest) = rest.split_at_checked(length).ok_or_else(|| truncated("snappy block"))?;
-        append_block(block, limit, &mut out)?;
-        blocks = rest;
+        self.blocks = rest;
+        append_block(block, self.limit, &mut self.plain)
     }
-    Ok(out)
+}
+
+impl BufRead for Stream<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.consumed >= self.plain.len() && self.has_blocks() {
+            self.plain.clear();
+            self.consumed = 0;
+            self.append_next().map_err(io::Error::other)?;
+        }
+        Ok(self.plain.get(self.consumed..).unwrap_or_default())
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.consumed += bytes;
+    }
+}
+
+impl Read for Stream<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.fill_buf()?.read(out)?;
+        self.consume(bytes);
+        Ok(bytes)
+    }
 }
 
 /// Decompresses one raw block and appends it. The block's length field is checked before memory is allocated.

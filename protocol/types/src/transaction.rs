@@ -45,6 +45,12 @@ pub struct Marker {
     pub decided_at: Option<Offset>,
 }
 
+impl Marker {
+    /// The bits of `decided_at` that hold the offset. For an adopted producer, the higher ones name the coordinator's
+    /// cluster.
+    pub const OFFSET_BITS: u32 = 43;
+}
+
 /// The position of a log at the moment before its leader asks a coordinator whether a transaction is ongoing.
 ///
 /// The coordinator may end the transaction right after it has answered. A batch that is appended behind the marker

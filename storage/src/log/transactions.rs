@@ -2,7 +2,8 @@
 
 use millrace_protocol::{BatchError, BatchHeader, BatchLimits, ValidBatches, marker_batch};
 use millrace_types::{
-    LeaderEpoch, Marker, Now, Offset, SKIPPED_EPOCHS, TransactionFlow, TransactionOutcome, VerificationToken,
+    LeaderEpoch, Marker, Now, Offset, ProducerId, SKIPPED_EPOCHS, TransactionFlow, TransactionOutcome,
+    VerificationToken,
 };
 
 use super::{Appended, Log};
@@ -60,7 +61,7 @@ impl Log {
     }
 
     /// Aborts the open transactions that began below `before`, while the log ends below `upto`. It is for copied
-    /// transactions, which no coordinator of this cluster knows.
+    /// transactions, which no coordinator of this cluster knows. Those of the producers `spared` stay open.
     ///
     /// # Errors
     /// See [`AppendError`]. The markers before a failed one stay in the log.
@@ -68,10 +69,14 @@ impl Log {
         &mut self,
         before: Offset,
         upto: Offset,
+        spared: &[ProducerId],
         epoch: LeaderEpoch,
         now: Now,
     ) -> Result<(), AppendError> {
-        let open = self.producers.open_transactions().filter(|open| open.first_offset < before);
+        let open = self
+            .producers
+            .open_transactions()
+            .filter(|open| open.first_offset < before && !spared.contains(&open.producer.id));
         let room = usize::try_from(upto - self.log_end()).unwrap_or(0);
         let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
         for producer in open.take(room).map(|open| open.producer).collect::<Vec<_>>() {

@@ -90,6 +90,12 @@ impl ProducerState {
         let Producer { id: producer_id, epoch } = marker.producer;
         let unknown = Entry::default();
         let entry = self.entries.get(&producer_id).unwrap_or(&unknown);
+        let adopted = follows_other_cluster(entry, &marker).then(|| Entry {
+            coordinator_epoch: -1,
+            decided_at: None,
+            ..entry.clone()
+        });
+        let entry = adopted.as_ref().unwrap_or(entry);
         if is_of_former_coordinator(entry, &marker) {
             let (epoch, current) = (marker.coordinator_epoch, entry.coordinator_epoch);
             return Err(AppendError::CoordinatorFenced { producer_id, epoch, current });
@@ -106,6 +112,14 @@ impl ProducerState {
             if marker.decided_at.is_some() { marker.coordinator_epoch } else { entry.coordinator_epoch };
         Ok(MarkerCheck::Due(Marker { coordinator_epoch: coordinator_epoch.max(0), ..marker }))
     }
+}
+
+/// Whether the producer's last marker was copied from another cluster. The epochs and offsets of that coordinator say
+/// nothing about this one (adoption E17).
+fn follows_other_cluster(entry: &Entry, marker: &Marker) -> bool {
+    marker
+        .decided_at
+        .is_some_and(|at| at >> Marker::OFFSET_BITS != entry.decided_at.unwrap_or(0) >> Marker::OFFSET_BITS)
 }
 
 /// Whether a later coordinator has already written a marker of this producer.
@@ -139,4 +153,26 @@ fn is_of_earlier_transaction(entry: &Entry, marker: &Marker, precedes_restore: i
 #[mutation(TakeMarkerOfSameEpoch => false)]
 fn ends_earlier_epoch(entry: &Entry, marker: &Marker) -> bool {
     marker.flow == TransactionFlow::V2 && marker.producer.epoch == entry.epoch
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::TransactionOutcome::Commit;
+
+    use super::*;
+
+    #[test]
+    fn only_a_marker_of_the_same_cluster_fences_a_coordinator_or_makes_a_repetition() {
+        let (producer, flow) = (Producer { id: 7, epoch: 0 }, TransactionFlow::V1);
+        let at = |cluster: Offset, offset: Offset| Some((cluster << Marker::OFFSET_BITS) | offset);
+        let marker = Marker { producer, outcome: Commit, flow, coordinator_epoch: 2, decided_at: at(1, 5) };
+        for (decided_at, is_due) in [(None, true), (at(0, 9), true), (at(2, 9), true), (at(1, 9), false)] {
+            for coordinator_epoch in 1..=3 {
+                let entry =
+                    Entry { epoch: 0, coordinator_epoch, decided_at, transaction_start: Some(4), ..Entry::default() };
+                let state = ProducerState { entries: [(7, entry)].into(), ..ProducerState::default() };
+                assert_eq!(state.check_marker(marker, |_| false).ok() == Some(MarkerCheck::Due(marker)), is_due);
+            }
+        }
+    }
 }

@@ -71,6 +71,8 @@ pub enum Case {
     AbandonedCut,
     /// A transaction was open at the cut.
     AbortAtCut,
+    /// A checkpointed transaction was open at the cut, and is committed here.
+    CarriedCommit,
     /// A producer has written above the cut.
     Produced,
     /// A retry was recognized by its copied batch.
@@ -138,7 +140,7 @@ pub enum Case {
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 64] = [
+const NAMES: [&str; 65] = [
     "uploads",
     "pages",
     "remote reads",
@@ -171,6 +173,7 @@ const NAMES: [&str; 64] = [
     "failed promotions",
     "abandoned cuts",
     "aborts at a cut",
+    "carried commits",
     "batches above a cut",
     "retries that moved",
     "consumers beyond a cut",

@@ -323,6 +323,7 @@ mod table {
         (Replica::VacateEarly, STEPS),
         (Replica::GrowFirst, STEPS),
         (Replica::DipBelowMinimum, STEPS),
+        (Replica::AcknowledgeAloneInMove, MOVES),
         (Replica::LeadByRestoredConfiguration, RESTORED),
         (Replica::DestroyCommitted, RESTORED),
         (Replica::ForgetCommittedAlone, RESTORED),

@@ -300,6 +300,7 @@ impl Options {
     /// Sets the options that follow from the number of the seed, since a draw would change the runs of stored seeds.
     pub(crate) fn vary(&mut self, seed: u64, profile: Profile, kinds: Kinds) {
         self.choose_old_level(seed);
+        self.widen_jobs(seed);
         self.restore.iter_mut().for_each(|own| own.has_slow_points = seed % 10 == 9);
         if profile == Profile::Journals && seed % 4 == 3 {
             let rng = &mut SeededRng::new(!seed);

@@ -35,6 +35,7 @@ const RULES: &[Rule] = &[
             "snap",
             "subtle",
             "thiserror",
+            "twox-hash",
             "zstd",
         ]),
     },

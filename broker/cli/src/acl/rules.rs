@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use clap::{Args, ValueEnum};
 use millrace_metadata::acl_flaws::operations_of;
-use millrace_metadata::security::AddressRange;
+use millrace_metadata::security::{AddressRange, canonical_host};
 use millrace_types::acl::Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
 use millrace_types::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};
@@ -149,7 +149,7 @@ impl Rules {
             };
             let is_operation = self.operations(acl.resource_type).contains(&acl.operation);
             fits(&self.principal, &acl.principal, ANY_USER)
-                && fits(&self.host, &acl.host, WILDCARD)
+                && fits(&self.host, &canonical_host(&acl.host).into_owned(), WILDCARD)
                 && (resources.is_empty() || resources.iter().any(is_named))
                 && (!has_operations || is_operation || (is_wide && acl.operation == All))
                 && if acl.permission == Permission::Deny { self.deny || !allows_only } else { !self.deny }

@@ -105,7 +105,7 @@ pub(super) enum ClusterCommand {
         /// Number of the operation; may be left out if only one is in progress.
         number: Option<u64>,
     },
-    /// Remove a broker at once. Refused while it has a replica or a witness, or is an acceptor.
+    /// Remove a broker that has no replica and is no acceptor. A data broker with witnesses goes once they have moved.
     Forget {
         /// Id of the broker.
         broker: i32,

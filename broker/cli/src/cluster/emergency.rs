@@ -33,6 +33,13 @@ pub(super) fn config(flags: &AdminFlags, args: &ConfigArgs) -> Result<(), CliErr
     }
     let query = args.broker.map(|id| format!("?broker={id}")).unwrap_or_default();
     let mut values: Vec<ConfigValue> = flags.ask("GET", &format!("cluster/configs{query}"), None)?;
+    // A broker lists a throttle only while it is set.
+    for key in millrace_metadata::config::broker_keys().filter(|key| key.name.ends_with(".throttled.rate")) {
+        if let Err(at) = values.binary_search_by(|one| one.key.as_str().cmp(key.name)) {
+            let (key, value) = (key.name.to_owned(), key.default_text());
+            values.insert(at, ConfigValue { key, value, source: "default".to_owned(), read_only: false });
+        }
+    }
     if let Some(unknown) = args.keys.iter().find(|key| values.iter().all(|one| one.key != **key)) {
         return Err(CliError::missing(format!("there is no key {unknown}; --all lists the keys")));
     }

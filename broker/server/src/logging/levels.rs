@@ -38,7 +38,7 @@ impl Filter {
         let levels = levels(&level);
         let apply = move |levels: &Levels| {
             let changed = levels.iter().filter_map(|(name, level)| {
-                let level = (*level)?.name();
+                let level = level.map(|level| if level == Level::Fatal { Level::Error } else { level })?.name();
                 Some(if name == ROOT { level.to_owned() } else { format!("{name}={level}") })
             });
             let text: Vec<String> = std::iter::once(level.clone()).chain(changed).collect();

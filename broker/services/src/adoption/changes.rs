@@ -198,7 +198,7 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
             if !names.is_empty() {
                 caller.changed(format!("promoted, {manner}{}: {}", waiving(&waived), names.join(", ")));
             }
-            let promotion::Promoted { partitions, unmet } = done?;
+            let promotion::Promoted { partitions, unmet, .. } = review(caller, done?, accept_loss).await;
             Ok(Promoted {
                 partitions: partitions.into_iter().map(Into::into).collect(),
                 unmet: unmet.into_iter().map(Into::into).collect(),
@@ -206,6 +206,13 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
         };
         detached(caller, change).await
     })
+}
+
+async fn review(caller: &Caller, mut done: promotion::Promoted, is_forced: bool) -> promotion::Promoted {
+    let (broker, source) = (caller.as_broker(), (!is_forced).then(|| source_or_cause(caller)));
+    let unmet = promotion::review(source.as_deref(), &CallerClient::new(&broker), caller, &done).await;
+    done.unmet.extend(unmet);
+    done
 }
 
 /// Deletes a topic here, and mirrors it anew.

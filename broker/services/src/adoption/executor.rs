@@ -40,6 +40,10 @@ impl LocalCluster for Caller {
         Box::pin(async { gather(self, AdoptionQuery::default()).await.reports })
     }
 
+    fn is_returning(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(super::job_control::is_returning(self))
+    }
+
     fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
         Box::pin(rooms(self))
     }

@@ -85,6 +85,10 @@ pub fn cancel_adoption_job(caller: Caller) -> Reply<'static, Vec<AdoptionJob>> {
     })
 }
 
+pub(super) async fn is_returning(caller: &Caller) -> bool {
+    list(&caller.as_broker()).await.iter().any(|job| job.kind == JobKind::Return && job.state == JobState::Running)
+}
+
 async fn list(caller: &Caller) -> Vec<AdoptionJob> {
     let ask = async |id| from_json::<Vec<AdoptionJob>>(&caller.question_within(id, LIST, Bytes::new(), TIMEOUT).await?);
     let answers = join_all(caller.image().brokers().keys().copied().map(&ask)).await;

@@ -145,7 +145,9 @@ fn first_record(header: &BatchHeader, batch: &[u8], from: Offset) -> Option<Foun
     };
     // Most commits lie between batches, where the header has the timestamp and nothing needs to be decompressed.
     let is_complete = header.records > header.last_offset_delta && header.delete_horizon().is_none();
-    if is_complete && (is_stamped || from <= header.base_offset) {
+    // A producer may count from a base that is no record's time, such as 0.
+    let is_base_near = header.max_timestamp.abs_diff(header.base_timestamp) <= 60_000;
+    if is_complete && (is_stamped || (from <= header.base_offset && is_base_near)) {
         return Some(by_header);
     }
     let Ok(plain) = header.plain_records(batch, RecordIter::max_decompressed()) else {
@@ -268,5 +270,13 @@ mod tests {
             assert_eq!(leader.find_at(second, false, 0, false), (0, Some(10)), "after {second} s");
         }
         assert_eq!(leader.find_at(90, true, 0, false), (0, None), "compaction may have removed the record");
+    }
+
+    #[test]
+    fn a_distant_base_is_not_the_time_of_the_first_record() {
+        let one = BatchHeader::parse(&BatchBuilder::new(0, Codec::None).push(None, None).build().unwrap()).unwrap();
+        let header = BatchHeader { max_timestamp: 100_000, length: one.length + 2, ..one };
+        let batch = [&header.to_bytes()[..], &[16, 0, 0xc0, 0x9a, 0x0c, 0, 1, 1, 0]].concat();
+        assert_eq!(first_record(&header, &batch, 0).unwrap().timestamp, Some(100_000));
     }
 }

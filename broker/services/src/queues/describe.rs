@@ -8,7 +8,7 @@ use futures_util::future::join;
 use millrace_ask::{EARLIEST, LATEST, together};
 use millrace_metadata::Topic;
 use millrace_metadata::config::{
-    GROUP_SHARE_RECORD_LOCK_DURATION_MS, SHARE_ISOLATION_LEVEL, SHARE_RECORD_LOCK_DURATION_MS,
+    GROUP_SHARE_RECORD_LOCK_DURATION_MS, SHARE_ISOLATION_LEVEL, SHARE_RECORD_LOCK_DURATION_MS, SHARE_TOPICS, derived,
 };
 use millrace_metadata::membership::Feature;
 use millrace_node::dead_letters::{DeadLetterError, Envelope};
@@ -133,8 +133,11 @@ pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
     let lock = own.and_then(|own| SHARE_RECORD_LOCK_DURATION_MS.set_in(own));
     let lock = lock.unwrap_or_else(|| image.layers().get(GROUP_SHARE_RECORD_LOCK_DURATION_MS));
     let isolation = own.and_then(|own| own.get(SHARE_ISOLATION_LEVEL.name));
+    let mut deleted = own.and_then(|own| SHARE_TOPICS.set_in(own)).unwrap_or_default();
+    deleted.retain(|name| image.topic(name).is_none() && caller.may(Operation::Describe, ResourceType::Topic, name));
     Facts {
         id: id.to_owned(),
+        deleted,
         now: caller.host.now().wall,
         knows_workers: is_finalized,
         reads_committed: isolation.is_some_and(|level| level == "read_committed"),
@@ -175,7 +178,7 @@ fn describe(caller: &Caller, id: &str, queue: &QueueJobs) -> Queue {
         dead_letter_topic: dead_letter_topic_name(&image, id),
         dead: queue.letters,
         workers: queue.workers(&image),
-        configs: image.group_configs().get(id).filter(|_| may_read_configs).cloned().unwrap_or_default(),
+        configs: image.group_configs().get(id).filter(|_| may_read_configs).map(derived::own).unwrap_or_default(),
         partitions: queue.partitions.iter().map(row).collect(),
         problems: stalls::problems(&facts, queue),
     }

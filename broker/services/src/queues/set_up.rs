@@ -10,10 +10,11 @@ use millrace_metadata::config::{
     CLEANUP_POLICY, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE,
     GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, MAX_MESSAGE_BYTES, QUEUE_GUARD_ENABLE, QUEUE_NAMES, REMOTE_STORAGE_ENABLE,
     RETENTION_BYTES, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_GUARD_ENABLE,
-    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS, escape_queue_name, topic_key,
+    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, SHARE_TOPICS, TAKES_DEAD_LETTERS, derived,
+    escape_queue_name, topic_key,
 };
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{ConfigOperationKind, Image};
+use millrace_metadata::{ConfigOperationKind, ConfigResource, Image};
 use millrace_node::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
@@ -146,7 +147,8 @@ async fn set_up_topic(caller: &Caller, id: &str, name: &str, wanted: &NewQueue) 
     let mut all = changes.clone();
     all.extend(binds.then(|| set(QUEUE_NAMES.name, &escape_queue_name(id))));
     if create_topic(caller, name, wanted.partitions.unwrap_or(-1), &all, false).await? {
-        return Ok(());
+        let topic = ConfigResource::Topic(name.to_owned());
+        return if binds { bind::mark_derived(caller, topic, QUEUE_NAMES.name).await } else { Ok(()) };
     }
     configure_topic(caller, name, changes, wanted.force && binds).await?;
     let is_settled = image.topic(name).is_some_and(|topic| topic.is_mirror() || is_bound(topic, id));
@@ -230,6 +232,9 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         }
         caller.changed(format!("set up queue {id} on topic {name}"));
         begin(&caller, &id, &name, &read).await?;
+        let mut names = BTreeSet::from([name.clone()]);
+        names.extend(read.iter().filter_map(|it| image.topic_by_id(it.partition.topic)).map(|it| it.name.to_string()));
+        let _the_brokers_repeat_it = bind::note_topics(&caller, &id, names).await;
         let mut queue = describe_queue(caller.clone(), id).await?;
         let warnings = warnings(&caller, &image, &queue, &name, &read).await;
         queue.problems.extend(warnings);
@@ -395,7 +400,7 @@ pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply
         describe_queue(caller.clone(), id.clone()).await?;
         let (exists, image) = (counts(&caller, &id).await?.is_some(), caller.node.directory.image());
         let own = image.group_configs().get(&id);
-        let mut removal: Changes = own.into_iter().flatten().map(|(key, _)| (key.clone(), None)).collect();
+        let mut removal: Changes = own.into_iter().flat_map(derived::own).map(|(key, _)| (key, None)).collect();
         if exists {
             caller.require(Operation::Delete, ResourceType::Group, &id)?;
         }
@@ -405,12 +410,20 @@ pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply
         // Once the group is gone, the guard takes all records for unfinished jobs.
         let (mut off, is_guarded) =
             (Changes::new(), image.is_queue(&id) && image.membership().supports(Feature::SlowJobs));
-        let again = lift(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut off);
+        let mut again = lift(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut off);
+        if let Some(again) = &mut again {
+            // Without topics, no HTTP worker brings the group back.
+            off.insert(SHARE_TOPICS.name.to_owned(), Some(String::new()));
+            again.insert(SHARE_TOPICS.name.to_owned(), own.and_then(|own| own.get(SHARE_TOPICS.name)).cloned());
+        }
         removal.extend(off.keys().map(|key| (key.clone(), None)));
         alter_group(&caller, &id, off, false).await?;
         // The group goes first. Without its settings, it would drop the jobs that it gives up.
         if exists && let Err(error) = delete_group(caller.clone(), id.clone()).await {
             alter_group(&caller, &id, again.unwrap_or_default(), false).await?;
+            if own.is_some_and(|own| derived::keys(own).contains(SHARE_TOPICS.name)) {
+                bind::mark_derived(&caller, ConfigResource::Group(id.clone()), SHARE_TOPICS.name).await?;
+            }
             return Err(error);
         }
         alter_group(&caller, &id, removal, false).await?;

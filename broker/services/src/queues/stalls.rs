@@ -13,7 +13,7 @@ use crate::lag::jobs::{PartitionJobs, QueueJobs};
 /// A due job that has waited for this many seconds is late.
 const LATE: f64 = 30.0;
 
-/// What the metadata say about a queue.
+/// The facts about a queue that come from the metadata.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     pub(super) id: String,
@@ -22,6 +22,8 @@ pub(super) struct Facts {
     pub(super) knows_workers: bool,
     pub(super) reads_committed: bool,
     pub(super) lock_duration: Duration,
+    /// Its topics that no longer exist.
+    pub(super) deleted: Vec<String>,
     /// One of its topics that is a mirror.
     pub(super) mirror: Option<String>,
     /// One of its topics whose retention does not spare its jobs.
@@ -51,7 +53,7 @@ const OF_PARTITION: [PartitionCause; 15] = [
     idle_workers,
     busy_workers,
 ];
-const OF_QUEUE: [QueueCause; 5] = [no_topic, mirror, refused_letters, unbound_topic, hidden_topic];
+const OF_QUEUE: [QueueCause; 6] = [no_topic, deleted_topics, mirror, refused_letters, unbound_topic, hidden_topic];
 
 /// Returns one text for each cause that applies, however many partitions have it.
 pub(super) fn problems(facts: &Facts, queue: &QueueJobs) -> Vec<String> {
@@ -120,7 +122,9 @@ fn no_memory(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let effect = match counts.room {
         DelayCapacity::Ample => return None,
         DelayCapacity::Scarce => format!("{it} takes no more delayed jobs"),
-        DelayCapacity::Full => format!("The jobs of {it} from offset {} on wait, and it takes no more", counts.next),
+        DelayCapacity::Full => {
+            format!("The jobs of {it} from offset {} on may wait, and it takes no more", counts.next)
+        }
     };
     Some(effect + ", because the coordinator lacks memory for delayed jobs. Raise memory.budget.bytes.")
 }
@@ -173,7 +177,7 @@ fn long_run(facts: &Facts, it: &PartitionJobs) -> Option<String> {
     (longest > facts.lock_duration).then(|| {
         format!(
             "A worker has held a job of {it} for {} s. If it hangs, restart it. Otherwise it keeps the lock for up \
-             to share.worker.max.lock.ms.",
+             to share.worker.max.lock.ms. With share.worker.max.jobs=1, no other jobs wait in its buffer.",
             longest.as_secs()
         )
     })
@@ -240,6 +244,15 @@ fn no_topic(facts: &Facts, queue: &QueueJobs) -> Option<String> {
             facts.id
         )
     })
+}
+
+fn deleted_topics(facts: &Facts, queue: &QueueJobs) -> Option<String> {
+    let (id, name, kept) = (&facts.id, facts.deleted.first()?, &queue.partitions.first()?.topic);
+    Some(format!(
+        "The queue's topic(s) {} were deleted with their jobs. Run `millrace queue create {id} --topic {name}`, or \
+         end this report with `millrace queue alter {id} --topic {kept} --set share.topics={kept}`.",
+        facts.deleted.join(", ")
+    ))
 }
 
 fn mirror(facts: &Facts, _: &QueueJobs) -> Option<String> {

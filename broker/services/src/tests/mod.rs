@@ -165,3 +165,12 @@ fn a_record_waits_for_an_election_and_is_not_sent_again_after_a_timeout() {
     assert_eq!(answer["results"], json!([{"error": "REQUEST_TIMED_OUT", "message": "it hangs"}]));
     assert_eq!(*host.requests.lock(), [BrokerId(2)]);
 }
+
+#[test]
+fn the_plan_of_an_adoption_knows_the_oldest_versions() {
+    use kafka_protocol::messages::ApiKey;
+    // The APIs of share groups have had no stable version 0, and Produce advertises more than it serves.
+    let apis = millrace_node::api::APIS.iter().take_while(|api| api.key != ApiKey::ShareGroupHeartbeat);
+    let oldest: Vec<_> = apis.filter(|api| api.min > 0).map(|api| (api.key, api.min)).collect();
+    assert_eq!(oldest, millrace_mirror::plan::OLDEST_VERSIONS[1..]);
+}

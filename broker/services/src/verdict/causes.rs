@@ -54,7 +54,7 @@ pub struct Cause {
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
     /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing`,
-    /// `queue-full` or `pool-full`.
+    /// `no-witness`, `queue-full` or `pool-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -92,7 +92,9 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
             Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
                 Status::Healthy
             }
-            Problem::Degraded { is_over: true, .. } | Problem::RackSpread(false) => Status::Healthy,
+            Problem::Degraded { is_over: true, .. } | Problem::RackSpread(false) | Problem::NoWitness(_) => {
+                Status::Healthy
+            }
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
@@ -205,6 +207,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             let advice = format!("`millrace cluster rebalance --replicas {}` adds replicas.", brokers.min(3));
             ("single-copy", None, format!("{} a single copy", they("has", "have")), advice)
         }
+        Problem::NoWitness(is_coming) => no_witness(is_coming, count),
         Problem::Differs(ref key) => differs(key),
         Problem::Unguarded(id, ref keys) => switches(id, &format!("lacks {keys}, which other brokers have on")),
         Problem::Overridden(id, ref keys) => switches(id, &format!("gets the cluster's {keys} in place of its own")),
@@ -245,6 +248,16 @@ fn rack_spread(is_avoidable: bool, count: u64) -> CauseText {
          rack, then run `millrace cluster rebalance`."
     };
     ("rack-spread", None, format!("{} if one rack is lost", partitions(count, "stops", "stop")), advice.to_owned())
+}
+
+fn no_witness(is_coming: bool, count: u64) -> CauseText {
+    let advice = if is_coming {
+        "The cluster adds it while the brokers are reachable. Until then, both replicas must run."
+    } else {
+        "Both replicas must run. A third broker gets the witness once the upgrade is finalized, if witness.placement \
+         allows it."
+    };
+    ("no-witness", None, format!("{} two replicas and no witness", partitions(count, "has", "have")), advice.to_owned())
 }
 
 fn differs(key: &str) -> CauseText {

@@ -10,7 +10,7 @@ use millrace_cluster::Directory;
 use millrace_cluster::concern::Restart;
 use millrace_cluster::vitals::Symptom;
 use millrace_metadata::membership::{Feature, OperationKind};
-use millrace_metadata::{Assignment, Image, Topic};
+use millrace_metadata::{Assignment, Image, Topic, awaits_witness};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -147,6 +147,7 @@ fn absent(image: &Image, brokers: &Brokers, stopping: BrokerId) -> BTreeMap<Brok
 
 /// Judges the stop of `stopping` for one partition. `able` has the voters that would vote and acknowledge without it.
 fn effect(
+    image: &Image,
     topic: &Topic,
     known: &Assignment,
     voters: &BTreeSet<BrokerId>,
@@ -155,16 +156,17 @@ fn effect(
 ) -> Option<Effect> {
     let wanted = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
     // The setting is capped at the number of replicas, as in Kafka.
-    let suffices = |rest: &[BrokerId], voters: usize, replicas: usize| {
+    let suffices = |rest: &[BrokerId], coming: usize, voters: usize, replicas: usize| {
         let copies = rest.iter().filter(|id| known.has_replica(**id)).count();
-        2 * rest.len() > voters && copies >= wanted.min(replicas)
+        2 * (rest.len() + coming) > voters + coming && copies >= wanted.min(replicas)
     };
     let replicas = known.replicas.len().min(known.target_replicas().len());
-    if !voters.contains(&stopping) || suffices(able, voters.len(), replicas) {
+    if !voters.contains(&stopping) || suffices(able, 0, voters.len(), replicas) {
         return None;
     }
     let whole: Vec<BrokerId> = known.target_hosts().filter(|id| *id != stopping).collect();
-    let is_avoidable = suffices(&whole, known.target_hosts().count(), known.target_replicas().len());
+    let coming = usize::from(awaits_witness(image, known));
+    let is_avoidable = suffices(&whole, coming, known.target_hosts().count(), known.target_replicas().len());
     Some(if is_avoidable { Effect::Avoidable } else { Effect::Unavoidable })
 }
 
@@ -199,14 +201,16 @@ impl Effects {
                 let is_replaceable = known.witness.is_none() && leader.as_ref().is_some_and(|it| it.broker == stopping);
                 let in_sync = leader.map(|leader| leader.in_sync.to_vec()).unwrap_or_default();
                 let voters: BTreeSet<BrokerId> = known.hosts().chain(in_sync.iter().copied()).collect();
+                // A witness that a move replaces may have lost its vote already.
+                let witness = known.witness.filter(|id| known.target_witness() == Some(*id));
                 let is_able = |id: &BrokerId| {
                     let is_there = *id != stopping && !effects.absent.contains_key(id);
                     let takes_records = fault(id).is_none_or(|fault| fault == Fault::Corrupt);
                     let is_starved = is_replaceable && starves(brokers, stopping, *id);
-                    is_there && takes_records && (in_sync.contains(id) || is_starved || known.witness == Some(*id))
+                    is_there && takes_records && (in_sync.contains(id) || is_starved || witness == Some(*id))
                 };
                 let able: Vec<BrokerId> = voters.iter().copied().filter(is_able).collect();
-                if let Some(effect) = effect(topic, known, &voters, &able, stopping) {
+                if let Some(effect) = effect(&image, topic, known, &voters, &able, stopping) {
                     effects.partitions.entry(effect).or_default().add(topic);
                 }
             }
@@ -216,7 +220,11 @@ impl Effects {
 
     fn word(&self, id: BrokerId, is_visible: &dyn Fn(&str) -> bool, verdict: &mut StopVerdict) {
         let absent: Vec<String> = self.absent.iter().map(|(other, why)| format!("broker {other} {why}")).collect();
-        let why = if absent.is_empty() { "other replicas are not in sync".to_owned() } else { absent.join(", and ") };
+        let why = if absent.is_empty() {
+            "other replicas are not in sync, or a witness is missing".to_owned()
+        } else {
+            absent.join(", and ")
+        };
         let wait = format!(
             "`millrace cluster status` names the remedy, and `millrace cluster wait --may-stop {id}` waits for it."
         );
@@ -234,7 +242,8 @@ impl Effects {
                 let summary = format!("Broker {id} may not stop now: {they} no writes without it, since {why}");
                 verdict.obstacles.push(cause("stop-ends-writes", summary, &wait, topics));
             } else {
-                let advice = "Three replicas, with min.insync.replicas of at most 2, outlast the stop of a broker.";
+                let advice = "Three replicas, with min.insync.replicas of at most 2, outlast the stop of a broker. So \
+                              do two with min.insync.replicas=1, but only with a witness on a third broker.";
                 let summary = format!("While broker {id} is stopped, {they} no writes");
                 verdict.interruptions.push(cause("stop-interrupts", summary, advice, topics));
             }

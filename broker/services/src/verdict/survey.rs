@@ -9,7 +9,7 @@ use millrace_cluster::vitals::Degradation;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::config::AckPolicy;
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{Assignment, Image, Topic, fatal_rack};
+use millrace_metadata::{Assignment, Image, Topic, awaits_witness, fatal_rack};
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
@@ -89,6 +89,8 @@ pub(super) enum Problem {
     RackSpread(bool),
     /// Partitions have one replica, although so many brokers could hold one.
     SingleCopy(usize),
+    /// Partitions have two replicas and no witness. True if the cluster will add one.
+    NoWitness(bool),
     /// Brokers have different values of this key.
     Differs(String),
     /// A broker lacks these safety switches, which other brokers have on.
@@ -269,6 +271,11 @@ impl Survey {
     }
 
     fn note_spread(&mut self, image: &Image, topic: &Topic, assignment: &Assignment) {
+        let is_placed = assignment.witness.is_some() && assignment.witness == assignment.target_witness();
+        if assignment.target_replicas().len() == 2 && !is_placed {
+            let is_coming = assignment.target_witness().is_some() || awaits_witness(image, assignment);
+            self.note(Problem::NoWitness(is_coming), topic);
+        }
         if fatal_rack(image, assignment).is_some() {
             let voters = assignment.target_hosts().count();
             let has_witness = voters > assignment.target_replicas().len();

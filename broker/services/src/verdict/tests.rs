@@ -7,12 +7,13 @@ use millrace_cluster::Directory;
 use millrace_cluster::concern::{Concern, Restart};
 use millrace_cluster::leaders::Hint;
 use millrace_cluster::vitals::{Degradation, Symptom};
+use millrace_metadata::{Change, Entry, Image, PartitionTarget, TargetReached, TopicTargets, apply};
 use millrace_types::{BrokerId, TopicPartition};
 use serde_json::{Value, json};
 
 use super::causes::verdict;
 use super::report::{Report, led_by};
-use super::stopping::{Effects, of_concerns};
+use super::stopping::{Effect, Effects, of_concerns};
 use super::survey::{Survey, has_safe_spread};
 use crate::explain::Health;
 use crate::tests::fake::Fake;
@@ -120,5 +121,30 @@ fn a_concern_degrades_the_cluster_and_holds_only_the_brokers_that_would_not_retu
         assert_eq!(causes(&survey), json!([["any", "degraded", 3]]));
         assert_eq!(verdict(&survey, &|_| false).causes[0].summary, "On broker 3, a topic holds all");
         assert_eq!([BrokerId(1), THIRD].map(|id| of_concerns(&survey.brokers, Some(id)).may_stop), may_stop);
+    }
+}
+
+#[test]
+fn a_broker_of_a_pair_may_stop_only_while_the_witness_votes() {
+    let directory = cluster(&[1, 2, 3]);
+    let (mut image, pair) = (Image::clone(&directory.image()), [BrokerId(1), BrokerId(2)]);
+    let id = image.topic("t").unwrap().id;
+    let hint = Hint { leader: pair[0], epoch: 2, in_sync: pair.into_iter().collect() };
+    directory.hints().put(TopicPartition::new(id, 0), Some(hint));
+    let effects = |image: &Image| {
+        directory.publish_image(Arc::new(image.clone()));
+        let survey = Survey::of(&directory, reports(3), Vec::new(), true);
+        Effects::of(&directory, &survey.brokers, pair[1]).partitions.into_keys().collect::<Vec<_>>()
+    };
+    for (witness, after) in [(None, vec![Effect::Avoidable]), (Some(THIRD), Vec::new())] {
+        let targets = vec![PartitionTarget { partition: 0, replicas: pair.to_vec(), witness, operation: None }];
+        apply(&mut image, &Entry::new(vec![Change::SetTarget(TopicTargets { id, targets })])).unwrap();
+        assert_eq!(effects(&image), [Effect::Avoidable], "on the way to {witness:?}");
+        let known = &image.topic("t").unwrap().partitions[0];
+        let directories = known.target_hosts().map(|host| image.broker(host).unwrap().directory).collect();
+        let reached =
+            TargetReached { id, partition: 0, epoch: known.reassignment.as_ref().unwrap().epoch, directories };
+        apply(&mut image, &Entry::new(vec![Change::TargetDone(reached)])).unwrap();
+        assert_eq!(effects(&image), after, "with {witness:?}");
     }
 }

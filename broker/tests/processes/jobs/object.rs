@@ -68,6 +68,31 @@ fn the_topic_that_a_queue_reads_is_bound_without_a_command() {
 }
 
 #[test]
+fn workers_await_a_deleted_topic_and_its_successor_is_guarded_without_them() {
+    let (_directory, broker, shell) = start();
+    for (queue, topic) in [("jobs", "jobs"), ("billing", "orders")] {
+        let path = format!("/api/v1/queues/{queue}");
+        shell.run(&format!("queue create {queue} --topic {topic} --partitions 1"), 0);
+        shell.run(&format!("topic delete {topic}"), 0);
+        assert_eq!(broker.http("POST", &format!("{path}/take"), r#"{"wait": "0s"}"#).0, 503);
+        shell.run(&format!("topic create {topic} --partitions 1"), 0);
+        shell.feed("a\n", &format!("produce {topic}"), 0);
+        until("the job counts", || (broker.json("GET", &path, "").1["waiting"] == 1).then_some(()));
+        assert!(shell.run(&format!("topic delete {topic}"), 5).contains("unfinished"));
+    }
+}
+
+#[test]
+fn a_deleted_topic_is_reported_although_another_remains() {
+    let (_directory, _broker, shell) = start();
+    shell.run("queue create jobs --topic old --partitions 1", 0);
+    shell.run("queue create jobs --topic new --partitions 1", 0);
+    shell.run("topic delete old", 0);
+    assert!(shell.run("queue describe jobs", 0).contains("old were deleted"));
+    assert!(!shell.run("queue alter jobs --topic new --set share.topics=new", 0).contains("were deleted"));
+}
+
+#[test]
 fn a_restore_drops_later_jobs_only_by_force() {
     let site = Site::new();
     let broker = site.start("old", &["offsets.topic.num.partitions=1", "remote.backup.all.enable=true"]);

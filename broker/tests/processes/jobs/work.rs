@@ -57,6 +57,22 @@ fn first_line(worker: &mut Child) -> String {
 }
 
 #[test]
+fn a_worker_begins_anew_after_a_deletion_and_its_job_guards_the_dead_letters() {
+    let (_directory, broker, shell) = start();
+    let recreation = ["topic delete jobs", "topic create jobs --partitions 1"];
+    for lines in [&["group delete jobs"][..], &recreation[..]] {
+        for line in lines {
+            shell.run(line, 0);
+        }
+        produce(&broker, &json!([{"value": "job"}]));
+        let job = take(&broker);
+        assert!(shell.run("topic delete dlq.jobs", 5).contains("could die"));
+        assert_eq!(decide(&broker, &job, "accept"), 204);
+    }
+    shell.run("topic delete dlq.jobs", 0);
+}
+
+#[test]
 fn a_receipt_outlasts_its_broker_and_holds_only_its_own_delivery() {
     let (directory, broker, _) = start();
     let mut gone = TcpStream::connect(broker.admin).expect("the interface listens");
@@ -90,6 +106,10 @@ fn a_receipt_outlasts_its_broker_and_holds_only_its_own_delivery() {
 #[test]
 fn any_broker_serves_any_step_of_any_partition() {
     let cluster = Cluster::start(3, &[], SETTINGS);
+    // With a cluster file, the features begin once all brokers have registered.
+    let has_features =
+        |id| cluster.broker(id).json("GET", "/api/v1/cluster/status", "").1["feature_level"].as_u64() > Some(0);
+    until("the finalization", || (1..=3).all(has_features).then_some(()));
     Shell(cluster.bootstrap()).run("queue create jobs --partitions 3", 0);
     produce(cluster.broker(1), &(0..3).map(|partition| json!({"partition": partition, "value": "a"})).collect());
     for _ in 0..3 {

@@ -1,9 +1,13 @@
 //! Records that the application takes one at a time, and decides on in any order.
 
-use millrace_types::Now;
+use std::collections::BTreeMap;
+
+use millrace_types::{Instant, Now};
 
 use super::ShareCore;
 use super::machine::DeliveredRecord;
+use super::requests::Partitions;
+use super::session::Session;
 use crate::error::Result;
 use crate::model::share::{Acknowledgement, ShareRecord};
 
@@ -32,6 +36,38 @@ impl ShareCore {
         self.changed |= self.room() == 0;
         if let Some(job) = self.jobs.remove(&ticket) {
             self.queue([(job, decision)]);
+        }
+    }
+
+    /// Moves the running jobs of a queue to the sessions of their new `leaders`, where a renewal keeps their locks.
+    pub(super) fn move_jobs(
+        &mut self,
+        now: Instant,
+        leaders: &BTreeMap<i32, Partitions>,
+        sessions: &mut BTreeMap<i32, Session>,
+    ) {
+        if self.member.lock_limit.is_none() {
+            return;
+        }
+        for job in self.jobs.values_mut().filter(|job| now < job.expires) {
+            let key = (job.origin.topic_id, job.partition.partition);
+            if let Some((broker, _)) = leaders.iter().find(|(_, led)| led.contains_key(&key))
+                && *broker != job.origin.broker
+                && let Some(session) = sessions.get_mut(broker)
+            {
+                (job.origin.broker, job.origin.session) = (*broker, session.number);
+                (session.lock, session.renew_at) = (job.origin.lock, now);
+            }
+        }
+    }
+
+    /// Gives up the running job of a queue whose offset is delivered again. Its decision must not reach that delivery.
+    pub(super) fn supersede(&mut self, record: &ShareRecord) {
+        for job in self.jobs.values_mut().filter(|job| job.offset == record.offset) {
+            if job.partition.partition == record.partition && job.partition.topic == record.topic {
+                // No session has this number.
+                (job.expires, job.origin.session) = (Instant::ZERO, 0);
+            }
         }
     }
 

@@ -26,7 +26,8 @@ impl ShareCore {
         for ticket in scheduler.ids() {
             let is_locked = self.jobs.get(&ticket).is_some_and(|job| {
                 let session = self.sessions.get(&job.origin.broker);
-                now.instant < job.expires && session.is_some_and(|session| session.number == job.origin.session)
+                let has_session = session.is_some_and(|session| session.number == job.origin.session);
+                now.instant < job.expires && (has_session || self.member.lock_limit.is_some())
             });
             if ends || !is_locked || scheduler.is_over(ticket) {
                 let is_done = scheduler.window(ticket).is_some_and(|window| window.first().is_none());

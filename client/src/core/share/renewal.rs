@@ -64,6 +64,7 @@ impl ShareCore {
         sent: Instant,
         acks: &[AckRange],
         is_done: impl Fn(Key) -> bool,
+        is_refused: impl Fn(Key) -> bool,
     ) {
         let renewed: Vec<_> = acks.iter().filter(|it| it.renews).map(|it| (it.key(), *it.offsets.start())).collect();
         if renewed.is_empty() {
@@ -75,9 +76,11 @@ impl ShareCore {
                 *expires = if is_done(key) { expiry(sent, session.lock) } else { Instant::ZERO };
             }
         };
-        for DeliveredRecord { origin, partition, offset, expires, .. } in
-            self.jobs.values_mut().chain(self.handed.values_mut())
-        {
+        // A queue keeps the lock of a running job while its worker looks for the new leader.
+        let is_queue = self.member.lock_limit.is_some();
+        let is_decided = |key: Key| !is_queue || is_done(key) || is_refused(key);
+        let jobs = self.jobs.values_mut().filter(|job| is_decided((job.origin.topic_id, job.partition.partition)));
+        for DeliveredRecord { origin, partition, offset, expires, .. } in jobs.chain(self.handed.values_mut()) {
             extend(origin, (origin.topic_id, partition.partition), *offset, expires);
         }
         for it in &mut self.buffered {

@@ -45,7 +45,8 @@ impl ShareCore {
                 Session { number: self.last_number, renew_at: Instant::NEVER, ..Session::default() }
             });
         }
-        sessions.retain(|broker, session| session.epoch != OPEN_EPOCH || leaders.contains_key(broker));
+        self.move_jobs(now, &leaders, &mut sessions);
+        sessions.retain(|broker, session| !session.is_unused() || leaders.contains_key(broker));
         for (broker, session) in sessions.iter_mut().filter(|(_, session)| session.in_flight.is_none()) {
             let mut wanted = leaders.remove(broker).unwrap_or_default();
             let has_jobs = || self.jobs.values().any(|job| job.origin.session == session.number);
@@ -56,7 +57,7 @@ impl ShareCore {
                 }
             }
             // A fetch would also acquire records of each partition whose acknowledgements it carries.
-            let fits = session.queued.iter().all(|ack| wanted.contains_key(&ack.key()));
+            let fits = session.queued.iter().all(|ack| session.epoch != OPEN_EPOCH && wanted.contains_key(&ack.key()));
             // Renewals go alone, so that a refused one cannot fail a decision.
             let renewals = self.renewals(now, session);
             let decisions = (!renewals.is_empty()).then(|| std::mem::replace(&mut session.queued, renewals));
@@ -152,7 +153,7 @@ impl ShareCore {
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(GroupId(text(&self.member.group))))
             .with_member_id(Some(text(&self.member.id)))
-            .with_share_session_epoch(if closes { CLOSE_EPOCH } else { session.take_epoch() })
+            .with_share_session_epoch(if closes { CLOSE_EPOCH } else { session.acknowledge_epoch() })
             .with_topics(by_topic(rows).map(topic).collect());
         RequestKind::ShareAcknowledge(request)
     }

@@ -37,7 +37,11 @@ impl ShareCore {
             _ => Err(ClientError::protocol(FETCH, "a response to another request")),
         });
         let is_done = |key| confirmed.as_ref().is_ok_and(|confirmed| confirmed.get(&key) == Some(&Ok(())));
-        self.renewed(&session, flight.sent, &flight.acks, is_done);
+        let is_refused = |key: Key| {
+            let error = confirmed.as_ref().ok().and_then(|confirmed| confirmed.get(&key)?.as_ref().err());
+            error.is_some_and(|error| error.code() != Some(ErrorCode::NotLeaderOrFollower))
+        };
+        self.renewed(&session, flight.sent, &flight.acks, is_done, is_refused);
         self.settle(flight.acks, |key| {
             let row = confirmed.as_ref().map_err(Clone::clone)?.get(&key).cloned();
             row.unwrap_or_else(|| Err(ClientError::protocol(ACKNOWLEDGE, "a partition has no result")))
@@ -88,6 +92,8 @@ impl ShareCore {
                 let (key, hint) = ((topic.topic_id, row.partition_index), &row.current_leader);
                 if let Some(partition) = session.partitions.get(&key).filter(|_| row.error_code != 0) {
                     metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
+                } else if row.error_code == ErrorCode::NotLeaderOrFollower.code() && session.partitions.is_empty() {
+                    metadata.invalidate();
                 }
                 confirmed.insert(key, check(ACKNOWLEDGE, row.error_code, row.error_message.as_ref()));
             }
@@ -109,7 +115,7 @@ impl ShareCore {
         let (mut confirmed, buffered) = (Confirmed::new(), self.buffered.len());
         session.lock = Duration::from_millis(response.acquisition_lock_timeout_ms.try_into().unwrap_or(0));
         for topic in response.responses {
-            let origin = Origin { broker, session: session.number, topic_id: topic.topic_id };
+            let origin = Origin { broker, session: session.number, lock: session.lock, topic_id: topic.topic_id };
             for row in topic.partitions {
                 let key = (topic.topic_id, row.partition_index);
                 let Some(partition) = session.partitions.get(&key) else { continue };
@@ -121,7 +127,7 @@ impl ShareCore {
                     self.cluster.metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
                     self.retry_or_report(error.on_topic(&partition.topic));
                 } else if !self.is_leaving {
-                    session.queued.extend(self.take_records(now, origin, session.lock, partition, row));
+                    session.queued.extend(self.take_records(now, origin, partition, row));
                 }
             }
         }
@@ -138,7 +144,6 @@ impl ShareCore {
         &mut self,
         now: Instant,
         origin: Origin,
-        lock: Duration,
         partition: &TopicPartition,
         row: PartitionData,
     ) -> Vec<AckRange> {
@@ -146,7 +151,10 @@ impl ShareCore {
         for (record, delivery_count) in records {
             self.last_number += 1;
             let record = ShareRecord { record, delivery_count, ticket: self.last_number };
-            self.buffered.push_back(BufferedRecord { origin, record, expires: expiry(now, lock) });
+            if self.member.lock_limit.is_some() {
+                self.supersede(&record);
+            }
+            self.buffered.push_back(BufferedRecord { origin, record, expires: expiry(now, origin.lock) });
         }
         // To report a gap would finish the offsets for good. The broker may repair a corrupt batch, so its offsets are
         // released, and the pause keeps them from reaching the delivery limit at once.

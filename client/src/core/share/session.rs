@@ -52,6 +52,16 @@ impl Session {
         if self.lock.is_zero() { Instant::NEVER } else { now.after(self.lock / 3) }
     }
 
+    /// Returns the epoch of a `ShareAcknowledge`. That cannot open a session, but a queue takes it without one.
+    pub(super) fn acknowledge_epoch(&mut self) -> i32 {
+        if self.epoch == OPEN_EPOCH { 1 } else { self.take_epoch() }
+    }
+
+    /// Whether the session can end without a request.
+    pub(super) fn is_unused(&self) -> bool {
+        self.epoch == OPEN_EPOCH && self.in_flight.is_none() && self.queued.is_empty()
+    }
+
     /// Returns the epoch of a request, and advances it.
     pub(super) fn take_epoch(&mut self) -> i32 {
         let next = self.epoch.checked_add(1).unwrap_or(1);
@@ -73,6 +83,8 @@ pub(super) struct InFlightRequest {
 pub(super) struct Origin {
     pub(super) broker: i32,
     pub(super) session: u64,
+    /// The duration of the record's lock.
+    pub(super) lock: Duration,
     pub(super) topic_id: Uuid,
 }
 

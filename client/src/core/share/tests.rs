@@ -216,6 +216,21 @@ fn the_consumer_follows_a_new_leader_and_closes_its_session_at_the_old_one() {
 }
 
 #[test]
+fn the_running_job_of_a_queue_moves_to_the_new_leader() {
+    let mut stage = Stage::joined(Explicit);
+    stage.core.member.lock_limit = Some(3_600 * SECOND);
+    stage.fetched(row(&[batch(0, &["a"])], &[(0, 0, 1)]));
+    let job = stage.core.next_job(stage.net.now).unwrap().unwrap();
+    stage.core.cluster.metadata.hint(&job.topic, 0, 1, 2);
+    assert_eq!(stage.acknowledged(ErrorCode::None).port, 9002, "the old session ends");
+    stage.core.decide(job.ticket, Accept);
+    let sent = stage.acknowledged(ErrorCode::None);
+    assert_eq!((sent.port, acks(&sent)), (9001, (1, vec![(0, 0, 1)])));
+    stage.core.commit();
+    assert_eq!(stage.committed(), [[None]]);
+}
+
+#[test]
 fn a_corrupt_batch_is_reported_and_released_and_the_others_are_delivered() {
     let mut flipped = batch(1, &["b", "c"]);
     *flipped.last_mut().expect("bytes") ^= 1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_BACKUP_ALL_ENABLE, REMOTE_STORAGE_ENABLE};
+use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_BACKUP_ALL_ENABLE, REMOTE_STORAGE_ENABLE, derived};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::tiering::StoreReport;
 use millrace_metadata::{
@@ -43,15 +43,18 @@ pub(super) fn lacks_folder(topic: &Topic) -> bool {
 
 /// Tiers the stores and the schemas. They are compacted, so their records stay on the disks.
 pub(super) async fn add_folders(host: &dyn Host) -> Result<()> {
+    let image = host.directory().image();
     let change = |topic: &Topic| {
         let policy = if topic.settings.delete { "compact,delete" } else { "compact" };
         let policy = (!topic.overrides.contains_key(CLEANUP_POLICY.name)).then_some((CLEANUP_POLICY.name, policy));
         let values = policy.into_iter().chain([(REMOTE_STORAGE_ENABLE.name, "true")]);
-        let values = values.map(|(key, value)| (key.to_owned(), ConfigOperationKind::Set, Some(value.to_owned())));
+        let keys = values.clone().map(|(key, _)| key).collect::<Vec<_>>().join(",");
+        let mark = image.membership().supports(Feature::DerivedSettings).then_some((derived::ENTRY, keys));
+        let values = values.map(|(key, value)| (key, value.to_owned())).chain(mark);
+        let values = values.map(|(key, value)| (key.to_owned(), ConfigOperationKind::Set, Some(value)));
         let resource = ConfigResource::Topic(topic.name.to_string());
         ResourceChange { resource, operation: ConfigOperation::Incremental(values.collect()) }
     };
-    let image = host.directory().image();
     let resources: Vec<_> = image
         .topics()
         .filter(|topic| lacks_folder(topic) && !image.tiering().backs_up_all)

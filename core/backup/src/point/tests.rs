@@ -197,3 +197,38 @@ fn a_new_backup_sorts_last_after_a_clock_that_was_ahead() {
     let times: Vec<_> = store.objects.values().map(|bytes| Backup::decode(bytes).unwrap().taken_at).collect();
     assert_eq!(times, [8_001_000, 9_001_000, 1_000]);
 }
+
+#[test]
+fn a_restored_topic_shows_only_the_keys_that_were_set() {
+    use std::collections::BTreeMap;
+
+    use millrace_metadata::RestoreTopic;
+    use millrace_metadata::config::derived;
+
+    let pairs = |text: &str| -> BTreeMap<String, String> {
+        text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
+    };
+    for (before, chosen, shown) in [
+        ("", "", ""),
+        ("remote.storage.enable=false", "", "remote.storage.enable=false"),
+        ("remote.storage.enable=true", "", "remote.storage.enable=true"),
+        ("remote.storage.enable=true derived.keys=remote.storage.enable", "", ""),
+        ("retention.ms=5 derived.keys=retention.ms", "retention.ms=-1", "retention.ms=-1"),
+    ] {
+        let mut image = Image::clone(&World::awaiting_finalization().directory.image());
+        let mut saved = Backup::of(&image, BTreeMap::new()).topics.remove(0);
+        (saved.name, saved.overrides, saved.retention) = ("r".to_owned(), pairs(before), pairs("retention.ms=-1"));
+        derived::overrule(&mut saved.overrides, pairs(chosen));
+        assert!(crate::restore::new_topic(&saved, &image).configs.iter().all(|(key, _)| key != derived::ENTRY));
+
+        apply(&mut image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))])).unwrap();
+        let (topic, path) =
+            (crate::restore::new_topic(&saved, &image), "old/00000000-0000-0000-0000-000000000007-9/".to_owned());
+        let command = Command::RestoreTopic(RestoreTopic { topic, path, generation: 1, validate_only: false });
+        let entry = plan(&image, &mut TopicIds::new(2), command).entry.unwrap();
+        apply(&mut image, &entry).unwrap();
+        let restored = image.topic("r").unwrap();
+        assert_eq!(derived::own(&restored.overrides), pairs(shown), "{before}");
+        assert_eq!((restored.settings.retention_ms, restored.is_tiered()), (-1, before.contains("true")), "{before}");
+    }
+}

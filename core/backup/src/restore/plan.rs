@@ -141,7 +141,7 @@ impl Plan {
         let planned = |saved: &SavedTopic| {
             let mut saved = saved.clone();
             saved.replication_factor = choices.replication_factor.unwrap_or(saved.replication_factor);
-            saved.overrides.extend(choices.configs.clone());
+            millrace_metadata::config::derived::overrule(&mut saved.overrides, choices.configs.clone());
             let epoch = saved.folder.as_ref().and_then(|folder| taken.get(folder)).copied().map(restore_epoch);
             let checked = StepResult { exists: epoch.is_some(), epoch: epoch.unwrap_or(0), ..StepResult::default() };
             PlannedTopic { saved, checked, origins: Vec::new() }

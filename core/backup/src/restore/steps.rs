@@ -1,6 +1,7 @@
 //! The steps of `millrace restore --from` that only a broker can take. Each step can be repeated.
 
-use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
+use millrace_metadata::config::{REMOTE_STORAGE_ENABLE, derived};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::tiering::{CopySource, Folder, StoreReport, cluster_folder};
 use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
@@ -266,15 +267,20 @@ async fn create(
 }
 
 pub(crate) fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
-    let (defaults, mut configs) = (retention(&image.defaults().topic, true), saved.retention.clone());
+    let (defaults, mut configs) = (retention(&image.defaults().topic, true), saved.overrides.clone());
     // A shorter default of this cluster would delete the restored records at once.
-    configs.retain(|key, value| defaults.get(key) != Some(value));
-    configs.extend(saved.overrides.clone());
-    let is_tiered = REMOTE_STORAGE_ENABLE.is_true_in(&configs);
-    configs.remove(REMOTE_STORAGE_ENABLE.name);
-    configs.extend(
-        (saved.folder.is_some() && !is_tiered).then(|| (REMOTE_STORAGE_ENABLE.name.to_owned(), "false".to_owned())),
-    );
+    for (key, value) in saved.retention.iter().filter(|(key, value)| defaults.get(*key) != Some(*value)) {
+        derived::add(&mut configs, key, value);
+    }
+    if saved.folder.is_some() {
+        derived::add(&mut configs, REMOTE_STORAGE_ENABLE.name, "false");
+    }
+    if REMOTE_STORAGE_ENABLE.is_true_in(&configs) {
+        configs.remove(REMOTE_STORAGE_ENABLE.name);
+    }
+    if !image.membership().supports(Feature::DerivedSettings) {
+        configs.remove(derived::ENTRY);
+    }
     NewTopic {
         partitions: saved.partitions,
         replication_factor: saved.replication_factor,

@@ -105,6 +105,9 @@ pub enum RoutedCall {
     /// Has the leader of a partition compose dead letters, or append them (queues Q1). The body and the
     /// [`RoutedAnswer::Data`] have the group coordinator's own format.
     DeadLetters(TopicPartition, Bytes),
+    /// Gives the coordinator of this partition of `__transaction_state` ids of an adoption's source (rule E17). The
+    /// answer is [`RoutedAnswer::Data`] with one byte for each id.
+    ImportTransactions(TopicPartition, Bytes),
 }
 
 /// The answer to a [`RoutedCall`].
@@ -136,6 +139,7 @@ impl RoutedCall {
             | Self::FindTransaction { .. }
             | Self::Share { .. }
             | Self::Import { .. }
+            | Self::ImportTransactions(..)
             | Self::Fence { .. }
             | Self::ListImports { .. } => ErrorCode::CoordinatorNotAvailable,
         })

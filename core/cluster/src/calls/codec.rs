@@ -21,6 +21,7 @@ const LIST_IMPORTS: u8 = 9;
 const POINT: u8 = 10;
 const DEAD_LETTERS: u8 = 11;
 const FENCE: u8 = 12;
+const IMPORT_TRANSACTIONS: u8 = 13;
 
 /// A message between two brokers. An answer repeats the token of its call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +63,7 @@ impl Message {
                         out.put(&FENCE).put(head).put(epoch).put(&u8::from(*is_forced))
                     }
                     RoutedCall::HighWatermark(_) => out.put(&HIGH_WATERMARK).put(head),
+                    RoutedCall::ImportTransactions(_, body) => out.put(&IMPORT_TRANSACTIONS).put(head).put(body),
                     RoutedCall::Point(_, body) => out.put(&POINT).put(head).put(body),
                     RoutedCall::DeadLetters(_, body) => out.put(&DEAD_LETTERS).put(head).put(body),
                 }
@@ -125,6 +127,7 @@ fn read_call(
             RoutedCall::Fence { coordinator: destination.partition, epoch, is_forced: flags & 1 != 0 }
         }
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
+        IMPORT_TRANSACTIONS => RoutedCall::ImportTransactions(destination, from.get("ids")?),
         POINT => RoutedCall::Point(destination, from.get("step")?),
         DEAD_LETTERS => RoutedCall::DeadLetters(destination, from.get("step")?),
         kind => return Err(FieldError::Kind("a routed call", kind)),

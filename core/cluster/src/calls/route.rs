@@ -51,6 +51,7 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
         }
         RoutedCall::HighWatermark(partition)
         | RoutedCall::Point(partition, _)
+        | RoutedCall::ImportTransactions(partition, _)
         | RoutedCall::DeadLetters(partition, _) => Some(*partition),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))

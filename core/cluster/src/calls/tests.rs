@@ -372,7 +372,13 @@ fn the_format_is_that_of_earlier_releases() {
     let is_known = |message: &Message| {
         !matches!(
             message,
-            Message::Call { call: RoutedCall::Point(..) | RoutedCall::DeadLetters(..) | RoutedCall::Fence { .. }, .. }
+            Message::Call {
+                call: RoutedCall::Point(..)
+                    | RoutedCall::DeadLetters(..)
+                    | RoutedCall::ImportTransactions(..)
+                    | RoutedCall::Fence { .. },
+                ..
+            }
         )
     };
     let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok().filter(is_known)?.encode().body);

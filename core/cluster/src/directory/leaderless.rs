@@ -4,7 +4,7 @@
 //! broker delays its response to a leader lookup while an election is in progress. It does not do so for a partition
 //! that has long been leaderless: that partition may lack a majority, and waiting would slow down every client.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub struct LeaderlessPartitions {
 struct State {
     open: BTreeMap<TopicPartition, Election>,
     order: VecDeque<(Instant, TopicPartition)>,
-    given_up: BTreeSet<TopicPartition>,
+    given_up: BTreeMap<TopicPartition, Instant>,
     /// Peers whose connection has just closed. Every leader lookup waits until it is known whether these peers are
     /// still reachable.
     disconnected: BTreeMap<BrokerId, Election>,
@@ -77,7 +77,7 @@ impl LeaderlessPartitions {
     pub fn begin(&self, now: Instant, partition: TopicPartition) {
         let mut state = self.state.lock();
         state.expire(now);
-        if state.given_up.contains(&partition) || state.open.contains_key(&partition) {
+        if state.given_up.contains_key(&partition) || state.open.contains_key(&partition) {
             return;
         }
         let until = now.after(ELECTION_WAIT);
@@ -118,6 +118,13 @@ impl LeaderlessPartitions {
     #[must_use]
     pub fn open(&self) -> Vec<TopicPartition> {
         self.state.lock().open.keys().copied().collect()
+    }
+
+    /// Returns the end of the wait for a leaderless partition's election. It may have passed.
+    #[must_use]
+    pub fn deadline(&self, partition: &TopicPartition) -> Option<Instant> {
+        let state = self.state.lock();
+        state.open.get(partition).map(|election| election.until).or_else(|| state.given_up.get(partition).copied())
     }
 
     /// Whether a request may have to wait at `now`, for an election or after a peer's disconnect. Takes no lock.
@@ -167,7 +174,7 @@ impl State {
                 if self.given_up.len() >= MAX_GIVEN_UP {
                     self.given_up.clear();
                 }
-                self.given_up.insert(partition);
+                self.given_up.insert(partition, until);
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millrace_metadata::Image;
 use millrace_metadata::log::HaltReason;
 use millrace_replica::{Failure, InvariantViolation, SpaceReport};
 use millrace_types::{BrokerId, TopicPartition};
@@ -70,9 +71,25 @@ pub struct ObservedState {
     tls_failures: RwLock<BTreeMap<BrokerId, String>>,
     violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
     failures: RwLock<BTreeMap<TopicPartition, Failure>>,
+    /// The last result of [`Self::unlisted`], with its metadata epoch.
+    unlisted: RwLock<(u64, Vec<BrokerId>)>,
 }
 
 impl ObservedState {
+    /// The brokers that have no replica and can take none. The search reads all partitions, so its result is kept.
+    #[must_use]
+    pub fn unlisted(&self, image: &Image) -> Vec<BrokerId> {
+        let (epoch, known) = self.unlisted.read().clone();
+        if epoch == image.epoch() {
+            return known;
+        }
+        let closed = image.brokers().values().filter(|one| !one.holds_data() || image.membership().is_leaving(one.id));
+        let is_empty = |id: &BrokerId| image.unsorted_topics().all(|topic| topic.partitions_on(*id).next().is_none());
+        let found: Vec<BrokerId> = closed.map(|one| one.id).filter(is_empty).collect();
+        *self.unlisted.write() = (image.epoch(), found.clone());
+        found
+    }
+
     /// The partitions of which `broker` has set committed records aside, as it has last reported.
     #[must_use]
     pub fn set_aside(&self, broker: BrokerId) -> Vec<TopicPartition> {

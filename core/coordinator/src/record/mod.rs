@@ -9,6 +9,7 @@
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
 //! key 10, 11, 1000, 1001, 1003  share groups (KIP-932)               see `share/record.rs`
 //! key 1002  topic: string                                            see `shard/topic_ids.rs`
+//! key 1004  the import floor                                         see `shard/import.rs`
 //! others    streams groups                                           skipped
 //! ```
 //!
@@ -45,6 +46,9 @@ pub use offset::{OffsetMark, OffsetValue};
 pub(crate) use reader::Reader;
 pub use subscription::visit_topics;
 pub(crate) use writer::{MAX_STRING_BYTES, Writer};
+
+/// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
+pub const FRAME_BYTES: usize = 128;
 
 /// Why bytes cannot be decoded as a record of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

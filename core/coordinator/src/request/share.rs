@@ -239,6 +239,8 @@ pub struct BacklogQuery {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// See [`PartitionExchange::nonces`].
     pub nonces: Vec<(LeaderEpoch, u32)>,
+    /// The delayed jobs for which the queue is to keep room: their number, their first offset, and their end.
+    pub unread: [i64; 3],
 }
 
 /// A call about jobs that a broker has acquired for a worker without a Kafka client. It is safe to repeat.

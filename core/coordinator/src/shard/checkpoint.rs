@@ -52,6 +52,7 @@ impl GroupShard {
         max_bytes: usize,
         records: &mut Vec<Record>,
     ) -> Option<CheckpointCursor> {
+        records.extend(self.floor_record().filter(|_| !cursor.started));
         let mut bytes = 0;
         if let Some(group) = self.groups.get(&cursor.group).filter(|_| cursor.started) {
             for (offset, record) in group.offset_records(cursor.offset.as_ref()) {

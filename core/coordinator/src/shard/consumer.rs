@@ -37,7 +37,7 @@ impl GroupShard {
         out: &mut Outcome,
     ) -> Result<ConsumerHeartbeatResult, Refusal> {
         check_heartbeat(&request, self.groups.get(&request.group).and_then(Group::consumer), &self.config.consumer)?;
-        if self.is_share_group(&request.group) {
+        if self.refuses_consumers(&request.group) {
             return Err(Refusal::new(
                 ErrorCode::GroupIdNotFound,
                 &format!("Group {} is a share group.", request.group),

@@ -1,26 +1,69 @@
 //! Takes over the offsets that a group has at the source of an adoption (rule E10), or in a restore point.
+//!
+//! ```text
+//! key 1004    value: version int16 = 0, import floor int64, tagged fields
+//! ```
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Now, TopicPartition};
 
 use super::GroupShard;
 use super::limits::OFFSET_BYTES;
 use crate::group::Group;
 use crate::import::{ExistingOffset, HeldImports, Import, ImportResult};
-use crate::outcome::Outcome;
-use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue};
+use crate::outcome::{Outcome, Record};
+use crate::record::flexible::{decode, encode};
+use crate::record::{FormatError, MAX_STRING_BYTES, OffsetMark, OffsetValue, Reader, Writer};
+
+pub(super) const FLOOR_KEY: i16 = 1_004;
+
+impl Import {
+    /// The longest metadata of an offset that `group` has in `topic`. The source has accepted them, so
+    /// `offset.metadata.max.bytes` does not apply.
+    #[must_use]
+    pub fn max_metadata_bytes(max_record_bytes: usize, group: &str, topic: &str) -> usize {
+        max_record_bytes.saturating_sub(OFFSET_BYTES + group.len() + topic.len()).min(MAX_STRING_BYTES)
+    }
+}
 
 impl GroupShard {
     /// Lists the imports in mirrors.
-    pub(super) fn list_imports(&mut self, epoch: u64) -> Result<Vec<HeldImports>, ErrorCode> {
+    pub(super) fn list_imports(&mut self, epoch: u64, out: &mut Outcome) -> Result<Vec<HeldImports>, ErrorCode> {
         let catalog = &*self.catalog;
         if catalog.version() < epoch.cast_signed() {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         self.listed_in = self.listed_in.max(epoch);
+        // The next coordinator's metadata may lack the floor. None exists before feature level 4.
+        if catalog.import_floor() > self.stored_floor {
+            self.stored_floor = catalog.import_floor();
+            out.records.extend(self.floor_record());
+        }
         let all = self.groups.values().map(|group| group.imports(catalog)).chain(self.shares.imports(catalog));
         Ok(all.filter(|held| !held.epochs.is_empty()).collect())
+    }
+
+    /// The floor stands in for the lists that an earlier coordinator has made.
+    #[mutation(ImportBelowFloor => self.listed_in)]
+    fn import_floor(&self) -> u64 {
+        self.listed_in.max(self.stored_floor).max(self.catalog.import_floor())
+    }
+
+    #[mutation(ForgetImportFloor => None)]
+    pub(super) fn floor_record(&self) -> Option<Record> {
+        (self.stored_floor > 0).then(|| Record {
+            key: Writer::new(FLOOR_KEY, 2).finish(),
+            value: Some(encode(|writer| writer.int64(self.stored_floor.cast_signed()))),
+        })
+    }
+
+    pub(super) fn replay_floor(&mut self, value: Option<&[u8]>) -> Result<(), FormatError> {
+        let read = |reader: &mut Reader<'_>| reader.int64("importFloor");
+        let floor = value.map(|value| decode(value, "ImportFloorValue", read)).transpose()?;
+        self.stored_floor = floor.unwrap_or(0).cast_unsigned();
+        Ok(())
     }
 
     fn remove_import(&mut self, now: Now, id: &str, topic: &Arc<str>, at: TopicPartition, out: &mut Outcome) {
@@ -39,6 +82,10 @@ impl GroupShard {
     ) -> Result<ImportResult, ErrorCode> {
         let Import { epoch, is_share, is_restore, offsets } = import;
         let (catalog, group) = (&*self.catalog, self.groups.get(id));
+        let is_of_other_kind = if group.is_some() { is_share } else { !is_share && self.is_share_group(id) };
+        if offsets.is_empty() && !is_restore && is_of_other_kind {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let (mut kept, mut writes, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (offset, metadata)) in offsets {
             let has_partition =
@@ -58,14 +105,12 @@ impl GroupShard {
                 Some(group) if !is_share => group.find(&topic, at, offset, &metadata),
                 _ => return Err(ErrorCode::InconsistentGroupProtocol),
             };
-            // The source has accepted the metadata, so `offset.metadata.max.bytes` does not apply.
-            let room = self.config.max_record_bytes.saturating_sub(OFFSET_BYTES + id.len() + topic.len());
-            if !is_share && metadata.len() > room.min(MAX_STRING_BYTES) {
+            if !is_share && metadata.len() > Import::max_metadata_bytes(self.config.max_record_bytes, id, &topic) {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
             if offset < 0 {
                 gone.extend(found.is_older(epoch).then_some((topic, at)));
-            } else if found == ExistingOffset::Nothing && !is_restore && epoch < self.listed_in {
+            } else if found == ExistingOffset::Nothing && !is_restore && epoch < self.import_floor() {
                 return Err(ErrorCode::FencedStateEpoch);
             } else if found.gives_way(epoch) {
                 writes.push((topic, at, offset, metadata));

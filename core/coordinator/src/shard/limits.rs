@@ -47,7 +47,7 @@ impl GroupShard {
         if request.group.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }
-        if self.is_share_group(&request.group) {
+        if self.refuses_consumers(&request.group) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let sessions = self.config.min_session_timeout..=self.config.max_session_timeout;
@@ -104,7 +104,7 @@ impl GroupShard {
 
     /// Checks that the request names no share group and no topic of an unfinished undo, and that its offsets fit.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
-        if self.is_share_group(&request.group) {
+        if self.refuses_consumers(&request.group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
         // A fenced member of the consumer protocol keeps its id. It would repeat the commit in its new epoch.

@@ -52,6 +52,8 @@ pub struct GroupShard {
     clock_doubt: i64,
     /// The newest epoch for which the imports were listed. An older import may add no offset (rule E10).
     listed_in: u64,
+    /// The metadata's import floor, as this shard's log has it.
+    stored_floor: u64,
     transactions: transactions::Transactions,
     /// The topics to which the offsets belong, by name.
     topic_ids: BTreeMap<Arc<str>, topic_ids::KnownTopic>,
@@ -73,6 +75,7 @@ impl GroupShard {
             expiry_from: None,
             clock_doubt: 0,
             listed_in: 0,
+            stored_floor: 0,
             transactions: transactions::Transactions::default(),
             topic_ids: BTreeMap::new(),
         }

@@ -9,7 +9,7 @@ use crate::group::Group;
 use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
 use crate::share::ShareKey;
 
-use super::{GroupShard, topic_ids};
+use super::{GroupShard, import, topic_ids};
 
 /// Why a record cannot be replayed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +41,7 @@ impl GroupShard {
         let key = Key::decode(key).map_err(ReplayError::Key)?;
         let fail = |source| ReplayError::Value { key: key.clone(), source };
         match &key {
+            Key::Other(import::FLOOR_KEY) => self.replay_floor(value).map_err(fail)?,
             Key::Other(_) => {
                 if let Some(topic) = topic {
                     return self.replay_topic_id(topic, value).map_err(fail);

@@ -49,7 +49,7 @@ impl GroupShard {
                 self.import(now, &id, import, out).map_or_else(GroupResponse::Failed, GroupResponse::Import)
             }
             GroupRequest::ListImports(epoch) => {
-                self.list_imports(epoch).map_or_else(GroupResponse::Failed, GroupResponse::ListImports)
+                self.list_imports(epoch, out).map_or_else(GroupResponse::Failed, GroupResponse::ListImports)
             }
             GroupRequest::Fence { epoch, is_forced } => self.fence(now, epoch, is_forced, out),
             GroupRequest::Fetch(request) => {

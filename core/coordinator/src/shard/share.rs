@@ -51,6 +51,12 @@ impl GroupShard {
         self.shares.contains(id)
     }
 
+    /// Whether consumers may not use `id`. A queue keeps its id before its first worker and after the deletion of its
+    /// group, since a single commit would lock all workers out.
+    pub(super) fn refuses_consumers(&self, id: &str) -> bool {
+        self.is_share_group(id) || (!self.groups.contains_key(id) && self.catalog.protects_jobs(id))
+    }
+
     /// Checks that `id` may name a share group.
     fn check_share_id(&self, id: &str) -> Result<(), Refusal> {
         if self.groups.contains_key(id) {

@@ -1,11 +1,13 @@
 //! Tells a partition's leader which records a queue still needs (queues Q16).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use millrace_types::Offset;
 
 use super::delayed::{KEY_BYTES, PAGE, PAGE_BYTES};
 use super::record::{read_epochs, read_nonces, write_epochs, write_nonces};
-use super::{Env, ShareGroups};
+use super::{Env, ShareContext, ShareGroup, ShareGroups};
 use crate::record::FormatError;
 use crate::record::flexible::{decode, encode, read_partition, write_partition};
 use crate::request::share::{BacklogQuery, Job};
@@ -13,13 +15,34 @@ use crate::response::share::Backlog;
 
 /// The query travels like a [`ShareCall`](crate::ShareCall), and none of those has this kind.
 const KIND: i8 = 20;
+/// How long room is kept for unread jobs. Their leader repeats its question.
+const PROMISE: Duration = Duration::from_secs(10);
+
+impl ShareGroup {
+    /// Keeps room for the unread jobs of `query`, so that no other queue is offered it. Returns all room that is kept
+    /// for their topic. This writes no record.
+    fn promise(&mut self, query: &BacklogQuery, work: &mut ShareContext<'_, '_>) -> usize {
+        let ([jobs, from, to], at) = (query.unread, query.partition);
+        if let Some(delivery) = self.partitions.get_mut(&at).filter(|it| jobs > 0 || it.queue.promised.0 > 0) {
+            let offsets = to.saturating_sub(from.max(delivery.next)).clamp(0, i64::from(i32::MAX));
+            let wanted = usize::try_from(Backlog::delay_bytes(jobs.clamp(0, offsets), offsets, true)).unwrap_or(0);
+            let room = work.charges.delayed.account().room().saturating_add(delivery.queue.promised.0);
+            delivery.queue.promised = (wanted.min(room), work.env.now.instant.after(PROMISE));
+            delivery.report(&mut work.usage.queues);
+            self.set_timer(at, work);
+        }
+        self.partitions.iter().filter(|(other, _)| other.topic == at.topic).map(|(_, it)| it.queue.promised.0).sum()
+    }
+}
 
 impl ShareGroups {
     /// Returns the backlog that the group will have once it follows the caller's log, so the answer needs no worker.
-    pub(crate) fn backlog(&self, id: &str, query: &BacklogQuery, env: &Env<'_>) -> Backlog {
+    pub(crate) fn backlog(&mut self, id: &str, query: &BacklogQuery, env: &mut Env<'_>) -> Backlog {
+        let promised = self.with_group(id, env, |group, work| group.promise(query, work)).unwrap_or(0);
         let charges = self.groups.get(id).and_then(|group| group.charges.as_ref());
         let owner = env.config.pools.owner(env.catalog.group_owner(id), charges);
-        let delay_room = i64::try_from(env.config.pools.delayed.account(&owner).room()).unwrap_or(i64::MAX);
+        let room = env.config.pools.delayed.account(&owner).room().saturating_add(promised);
+        let delay_room = i64::try_from(room).unwrap_or(i64::MAX);
         let at = query.partition;
         let found = self.groups.get(id).and_then(|group| Some((group, group.partitions.get(&at)?)));
         let Some((group, delivery)) = found else { return Backlog { delay_room, ..Backlog::default() } };
@@ -45,6 +68,7 @@ impl BacklogQuery {
             writer.int64(self.process.cast_signed());
             write_epochs(writer, &self.epochs);
             write_nonces(writer, &self.nonces);
+            self.unread.into_iter().for_each(|number| writer.int64(number));
         })
     }
 
@@ -60,6 +84,7 @@ impl BacklogQuery {
                 process: reader.int64("process")?.cast_unsigned(),
                 epochs: read_epochs(reader)?,
                 nonces: read_nonces(reader)?,
+                unread: [reader.int64("jobs")?, reader.int64("from")?, reader.int64("to")?],
             }),
             kind => Err(FormatError::UnknownVersion { schema: "BacklogQuery", version: kind.into() }),
         })

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
-use super::delivery::{Cause, Delivery, Offsets, RecordState};
+use super::delivery::{Cause, Delivery, Offsets, RecordRun, RecordState};
 use super::parked::Awaits;
 use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups};
 use crate::record::flexible::{decode, encode, read_all, read_partition, write_partition};
@@ -96,6 +96,11 @@ impl DeadLetterWriter {
 #[mutation(TrustFailedDeadLetter => true)]
 fn is_committed(answer: &Result<Bytes, ErrorCode>) -> bool {
     answer.is_ok()
+}
+
+fn awaits_letter(delivery: &Delivery, offset: Offset) -> bool {
+    delivery.overlapping(&(offset..=offset)).any(RecordRun::awaits_dead_letter)
+        || delivery.queue.parked.within(offset..=offset).any(|job| job.awaits == Awaits::DeadLetter)
 }
 
 /// Returns the next jobs that await their dead letters. Those that were passed over come after all others.
@@ -180,6 +185,13 @@ impl ShareGroup {
         }
         self.set_problem(partition, dead_letters.problem);
         let Some((target, batch, offsets)) = dead_letters.batch else { return self.pause(partition, pause, work) };
+        if let Some(delivery) = self.partitions.get_mut(&partition).filter(|_| work.settings.is_queue) {
+            // A late acceptance may have finished a job while its letter was composed.
+            if !offsets.iter().all(|offset| awaits_letter(delivery, *offset)) {
+                return work.dead_letter_writer.resume((self.id.clone(), partition));
+            }
+            delivery.queue.ended.note_letters(&offsets);
+        }
         let token = work.dead_letter_writer.begin((self.id.clone(), partition), Some(offsets));
         work.dead_letter_writer.appends.push_back((token, target, DeadLetterCall::Append(batch)));
     }

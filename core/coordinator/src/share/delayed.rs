@@ -175,6 +175,12 @@ impl DelayedRecords {
         taken
     }
 
+    /// Removes and returns the jobs of the page that is due last. Only a queue without order may do so.
+    pub(super) fn take_latest(&mut self) -> Option<Vec<Job>> {
+        let (_, number) = *self.by_due.last()?;
+        Some(self.change(number, std::mem::take))
+    }
+
     fn forget_keys(&mut self, gone: &[Job]) {
         let Some(keys) = &mut self.last_of_key else { return };
         for job in gone {

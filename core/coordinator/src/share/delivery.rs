@@ -180,7 +180,8 @@ impl Delivery {
         self.edit(&[end..=Offset::MAX], |_, _| None);
         self.queue.delayed.truncate(end);
         self.queue.parked.remove_surplus(&(end..=Offset::MAX));
-        self.queue.ended.contest(&(end..=Offset::MAX));
+        self.queue.ended.truncate(end);
+        self.queue.promised.0 = 0;
         (self.queue.truncated_to, self.has_changed) = (Some(end), true);
         (self.next, self.queue.log_start) = (self.next.min(end), self.queue.log_start.min(end));
     }
@@ -296,6 +297,7 @@ impl Delivery {
             let is_rejected = |job: &ParkedJob| one.ack == AckType::Reject && job.awaits == Awaits::DeadLetter;
             *one.offsets.end() < self.next
                 && !self.queue.delayed.overlaps(&one.offsets)
+                && lock.is_none_or(|lock| !self.queue.ended.is_too_late(&lock.owner, one))
                 && (one.ack == AckType::Release || parked.all(is_rejected))
                 && self.overlapping(&one.offsets).all(|run| own(run).is_some() || is_done(run))
         };

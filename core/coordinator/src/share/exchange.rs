@@ -203,6 +203,13 @@ impl ShareGroup {
     ) -> (ErrorCode, Option<SharePosition>) {
         let lock = &demand.lock;
         let (partition, has_acks) = (request.partition, !request.acknowledgements.is_empty());
+        if request.is_relayed() {
+            let error = self.partitions.get_mut(&partition).zip(origin).map(|(delivery, origin)| {
+                let rules = delivery.configure(work.rules());
+                delivery.relay(request, lock, origin, &rules)
+            });
+            return (error.unwrap_or(ErrorCode::NotLeaderOrFollower), Some(SharePosition::Fenced));
+        }
         let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
         if self.is_worker(&lock.owner, work.settings.is_queue) && !self.partitions.contains_key(&partition) {
             let catalog = work.env.catalog;

@@ -1,4 +1,4 @@
-//! What a share group knows of a partition's leader, and how far the next leader's log agrees with it.
+//! A share group's knowledge of a partition's leader, and how far the next leader's log agrees with it.
 //!
 //! A new leader's log can lack records that the group has read: after a forced configuration, an unclean recovery, a
 //! power loss without flushes, or the loss of the only replica's disk. New records then get offsets that the group has

@@ -15,12 +15,12 @@ use millrace_types::{ErrorCode, Instant, Offset};
 use super::acquire::FetchLimit;
 use super::delayed::PAGE;
 use super::delivery::{Delivery, Lock, RecordRun, Response};
-use super::locks::Custody;
+use super::locks::{Custody, remember};
 use super::queue::Rules;
 use super::{ShareContext, ShareGroup};
 use crate::record::flexible::{decode, encode, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader, Writer};
-use crate::request::share::{AckType, Acknowledgement, LeaseCall, LeaseStep, MAX_SHARE_MEMBER_ID};
+use crate::request::share::{AckType, Acknowledgement, Job, LeaseCall, LeaseStep, MAX_SHARE_MEMBER_ID};
 use crate::response::GroupResponse;
 use crate::response::share::{LeaseAnswer, ShareResponse};
 
@@ -154,7 +154,12 @@ impl Delivery {
     fn apply(&mut self, call: &LeaseCall, offset: Offset, rules: &Rules) -> Option<Duration> {
         let (offsets, now) = (offset..=offset, rules.now.instant);
         let own = self.overlapping(&offsets).find_map(|run| run.lock.clone()).filter(|lock| lock.owner == call.holder);
+        let (ended, receipt) = (&self.queue.ended, Job::hash(Some(format!("{} {offset}", call.holder).as_bytes())));
         let ack = match call.step {
+            // A finished job may be dead or purged, so only a known acceptance is confirmed again.
+            LeaseStep::Accept if own.is_none() && ended.lapsed_at(&offsets).all(|lock| lock.owner != call.holder) => {
+                return ended.accepted.contains(&receipt).then_some(Duration::ZERO);
+            }
             LeaseStep::Accept => AckType::Finish,
             LeaseStep::Release => AckType::Release,
             LeaseStep::Reject => AckType::Reject,
@@ -173,6 +178,9 @@ impl Delivery {
         };
         let caller = Lock { owner: call.holder.clone(), until: now, response: None, custody: Custody::default() };
         let result = self.acknowledge(Some(&caller), false, &[Acknowledgement { offsets, ack }], rules);
+        if (ack, result) == (AckType::Finish, ErrorCode::None) {
+            remember(&mut self.queue.ended.accepted, receipt);
+        }
         (result == ErrorCode::None).then_some(Duration::ZERO)
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Custody {
     pub(super) has_handler: bool,
     /// Whether the worker has left the group during the job, so that only its connection shows that it lives.
     has_left: bool,
+    /// Whether the worker has renewed the lock in another session, and so may keep the job under a new leader.
+    has_moved: bool,
     /// The worker's last fetch from the partition.
     seen: Instant,
     session: Session,
@@ -51,18 +53,22 @@ enum Session {
     Replaced,
 }
 
-/// The recent ends of a partition's locks. They are not stored.
+/// The recent ends of a partition's locks. Only the latest of `accepted` are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct EndedLocks {
     /// Jobs that a worker has lost, and that nobody has got since.
     pub(super) lapsed: VecDeque<(Offsets, Lock)>,
+    /// Those of them whose dead letters were sent.
+    dead: VecDeque<(Offsets, Lock)>,
+    /// The hashes of the receipts with which holders have accepted jobs.
+    pub(super) accepted: VecDeque<u64>,
     /// Jobs of which one delivery was not counted, because their worker closed.
     spared: VecDeque<Offsets>,
     /// The number of expired locks, and the time of the last one.
     expired: (i64, Instant),
 }
 
-fn remember<T>(list: &mut VecDeque<T>, entry: T) {
+pub(super) fn remember<T>(list: &mut VecDeque<T>, entry: T) {
     if list.len() >= MAX_ENDED {
         list.pop_front();
     }
@@ -102,6 +108,7 @@ impl Lock {
     /// Gives the lock its full time again. In a queue, it also moves to the session of `caller`.
     pub(super) fn renewed(mut self, caller: &Self, rules: &Rules) -> Self {
         if rules.settings.is_queue && self.connection() != caller.connection() {
+            self.custody.has_moved = true;
             // No response has this number, so the job never counts as unsent.
             self.response = caller.connection().map(|connection| Response { connection, number: u64::MAX });
         }
@@ -128,7 +135,39 @@ impl Rules {
 
 impl EndedLocks {
     pub(super) fn bytes(&self) -> usize {
-        self.lapsed.capacity() * (size_of::<(Offsets, Lock)>() + 72) + self.spared.capacity() * size_of::<Offsets>()
+        (self.lapsed.capacity() + self.dead.capacity()) * (size_of::<(Offsets, Lock)>() + 72)
+            + self.spared.capacity() * size_of::<Offsets>()
+            + self.accepted.capacity() * size_of::<u64>()
+    }
+
+    /// Notes that the dead letters of the jobs at the ascending `offsets` can no longer be stopped.
+    pub(super) fn note_letters(&mut self, offsets: &[Offset]) {
+        for (span, lock) in &self.lapsed {
+            let near = offsets.iter().skip(offsets.partition_point(|at| at < span.start()));
+            for &at in near.take_while(|at| span.contains(*at)) {
+                if self.dead.iter().all(|(known, _)| !known.contains(&at)) {
+                    remember(&mut self.dead, (at..=at, lock.clone()));
+                }
+            }
+        }
+    }
+
+    /// Whether `one` accepts a job that `member` has lost, and whose dead letter was sent (queues Q12).
+    pub(super) fn is_too_late(&self, member: &str, one: &Acknowledgement) -> bool {
+        one.ack == AckType::Finish
+            && self.dead.iter().any(|(span, lock)| common(span, &one.offsets).is_some() && &*lock.owner == member)
+    }
+
+    /// The ended locks of the jobs at `offsets` that nobody has got since.
+    pub(super) fn lapsed_at(&self, offsets: &Offsets) -> impl Iterator<Item = &Lock> {
+        self.lapsed.iter().filter(move |(span, _)| common(span, offsets).is_some()).map(|(_, lock)| lock)
+    }
+
+    /// Forgets the jobs from `end` on, which will be delivered anew.
+    pub(super) fn truncate(&mut self, end: Offset) {
+        self.dead.retain(|(span, _)| *span.start() < end);
+        self.accepted.clear();
+        self.contest(&(end..=Offset::MAX));
     }
 
     pub(super) fn expired(&self, now: Instant) -> i64 {
@@ -224,7 +263,7 @@ impl Delivery {
                 (lock.custody.session, has_changed) = (Session::Replaced, true);
                 if rules.awaits_lost_workers() {
                     lock.until = caller.until;
-                } else if lock.response.is_none() {
+                } else if lock.response.is_none() && !lock.custody.has_moved {
                     lock.until = lock.until.min(now.after(rules.grace()));
                 }
             }

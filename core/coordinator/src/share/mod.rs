@@ -36,6 +36,7 @@ mod parked;
 mod parking;
 mod queue;
 mod record;
+mod relayed;
 mod surplus;
 mod tending;
 #[cfg(test)]

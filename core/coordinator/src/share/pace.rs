@@ -29,8 +29,12 @@ const PACE_LIFETIME: Duration = Duration::from_secs(1);
 const STARVED_AFTER: Duration = Duration::from_secs(1);
 /// For how many lock durations a queue hands out jobs singly after one has outlasted a lock.
 const SLOW_LOCKS: u32 = 10;
-/// A buffer gets a lock's duration for so many of its jobs. Most clients acknowledge none before they have run all.
-const JOBS_PER_LOCK: u32 = 10;
+/// The lock durations without an acknowledgement after which a worker is stuck. By default that is Kafka's
+/// `max.poll.interval.ms`.
+const STUCK_LOCKS: u32 = 10;
+/// A large buffer gets a lock's duration for so many of its jobs, which by default is a good second for each. Most
+/// clients acknowledge none before they have run all.
+const JOBS_PER_LOCK: u32 = 27;
 /// The time within which the leader of an idle worker calls again.
 const IDLE_CALLS: Duration = Duration::from_secs(10);
 
@@ -125,37 +129,44 @@ impl ShareGroup {
         let (now, settings) = (work.env.now.instant, work.settings);
         let Some(delivery) = self.partitions.get(&partition) else { return };
         let Some(idle_at) = delivery.queue.idle_at.filter(|at| now.since(*at) < IDLE_CALLS) else { return };
-        if !settings.is_queue || settings.is_ordered || delivery.queue.is_ordered || !settings.may_renew {
+        let is_ordered = settings.is_ordered || delivery.queue.is_ordered;
+        if !settings.is_queue || is_ordered || !settings.may_renew {
             return;
         }
-        let is_stuck = |lock: &&Lock| {
+        let may_be_stuck = |lock: &&Lock| {
             let member = self.members.get(&lock.owner);
-            let hangs = member.is_none_or(|it| it.pace.quiet_for(now) >= settings.lock_duration);
             // The jobs of a dead worker fail instead, so that a job that kills workers uses up its deliveries.
             lock.until <= now
                 && lock.custody.since < idle_at
-                && hangs
                 && lock.prolonged_end(member.and_then(|it| it.last_beat), &work.rules()) > now
         };
         let locks = delivery.runs.iter().filter_map(|run| run.lock.as_ref());
-        let owners: BTreeSet<Arc<str>> = locks.filter(is_stuck).map(|lock| lock.owner.clone()).collect();
+        let owners: BTreeSet<Arc<str>> = locks.filter(may_be_stuck).map(|lock| lock.owner.clone()).collect();
         for owner in owners {
             self.reclaim(&owner, work);
         }
     }
 
-    /// Frees the buffer of `owner`, and does not count the deliveries. Its first job stays, as it probably runs. Which
-    /// one is first is unknown among several partitions.
+    /// Whether `owner` has had the time for a buffer of so many `jobs`. A slow worker looks like a hung one, and would
+    /// run the jobs too.
+    fn is_stuck(&self, owner: &str, jobs: i64, rules: &Rules) -> bool {
+        let runs = self.partitions.values().flat_map(|delivery| delivery.held_by(owner));
+        // A new coordinator has no measurements, and a worker that has left is no member.
+        let served_at = runs.filter_map(|run| run.lock.as_ref()).map(|lock| lock.custody.since).max();
+        let active_at = served_at.max(self.members.get(owner).and_then(|member| member.pace.active_at));
+        let locks = u32::try_from(jobs).unwrap_or(u32::MAX).div_ceil(JOBS_PER_LOCK).max(STUCK_LOCKS);
+        active_at.is_some_and(|at| rules.now.instant.since(at) >= rules.settings.lock_duration.saturating_mul(locks))
+    }
+
+    /// Frees the buffer of `owner` if it is stuck, and does not count the deliveries. Its first job stays, as it
+    /// probably runs. Which one is first is unknown among several partitions.
     fn reclaim(&mut self, owner: &str, work: &mut ShareContext<'_, '_>) {
         let is_buffered =
             |run: &RecordRun| run.lock.as_ref().is_some_and(|lock| &*lock.owner == owner && !lock.custody.has_handler);
         let counts = self.partitions.iter().map(|(at, delivery)| (*at, delivery.count(is_buffered)));
         let counts: Vec<(TopicPartition, i64)> = counts.filter(|(_, jobs)| *jobs > 0).collect();
         let jobs: i64 = counts.iter().map(|(_, jobs)| *jobs).sum();
-        let needed =
-            work.settings.lock_duration.saturating_mul(u32::try_from(jobs).unwrap_or(u32::MAX)) / JOBS_PER_LOCK;
-        let may_work = self.members.get(owner).is_some_and(|it| it.pace.quiet_for(work.env.now.instant) < needed);
-        if jobs <= work.settings.concurrency || may_work {
+        if jobs <= work.settings.concurrency || !self.is_stuck(owner, jobs, &work.rules()) {
             return;
         }
         self.note_slow_job(&work.rules());
@@ -188,7 +199,8 @@ impl ShareGroup {
             pace.allowance = 0;
         }
         pace.asked = pace.asked.max(demand.wanted);
-        demand.wanted = pace.grant(demand.wanted, held, rules.settings.concurrency);
+        demand.wanted =
+            pace.grant(demand.wanted, held, rules.settings.concurrency).min((rules.settings.max_jobs - held).max(0));
         demand.lock.custody.done = Some(pace.done);
         demand.lock.custody.has_handler = pace.caution > 0 || pace.allowance <= rules.settings.concurrency;
         let is_starved = |at: &TopicPartition| self.partitions.get(at).is_some_and(|it| it.is_starved(now));

@@ -54,6 +54,8 @@ pub(super) struct Rules {
     pub(super) delay_capacity: DelayCapacity,
     /// Whether [`OWN_DELAYED`] applies. It ends far above the pool's size, because many small queues add up.
     pub(super) spares_small_queues: bool,
+    /// Whether half of that reserve is in use.
+    pub(super) is_tight: bool,
     /// Whether there is memory for more parked jobs.
     pub(super) may_park: bool,
 }
@@ -89,6 +91,8 @@ pub(super) struct Queue {
     pub(super) keys: Option<Keys>,
     /// If there was no memory for the delayed job at `next`, the time at which it is due.
     pub(super) lacks_memory: Option<Timestamp>,
+    /// The memory that is kept for the delayed jobs from `next` on, and the time at which that ends.
+    pub(super) promised: (usize, Instant),
     /// The reason why the last dead letters could not be written.
     pub(super) problem: Option<Arc<str>>,
     /// The offset at which the next dead letters begin.
@@ -208,6 +212,10 @@ impl Delivery {
         }
         self.park(rules);
         self.recall(rules);
+        self.shed_delayed(rules);
+        if self.queue.promised.1 <= rules.now.instant {
+            self.queue.promised.0 = 0;
+        }
         self.has_changed |= self.queue.parked.surplus.begin_reading(rules.now.wall);
         if self.queue.delayed.next_due().is_none_or(|due| due > rules.now.wall) {
             return;
@@ -238,7 +246,8 @@ impl Delivery {
         };
         let due = self.queue.delayed.next_due().filter(|_| self.room(rules) > 0);
         let due = due.into_iter().chain(self.next_recall(rules)).chain(self.queue.parked.surplus.next_due());
-        self.runs.iter().filter_map(end).chain(due.map(|due| rules.instant_of(due, MAX_SLEEP))).min()
+        let promise = (self.queue.promised.0 > 0).then_some(self.queue.promised.1);
+        self.runs.iter().filter_map(end).chain(promise).chain(due.map(|due| rules.instant_of(due, MAX_SLEEP))).min()
     }
 
     /// Returns the offsets whose keys are to be learned next, or `Err` while a lost record may be running.
@@ -301,17 +310,22 @@ impl Delivery {
     }
 
     fn has_memory(&self, rules: &Rules) -> bool {
-        rules.delay_capacity != DelayCapacity::Full
-            || (rules.spares_small_queues && self.queue.delayed.len() < OWN_DELAYED)
+        // An ordered queue needs the keys of its surplus, so it spends the reserve on whole jobs.
+        let has_reserve =
+            self.queue.delayed.len() < OWN_DELAYED || (rules.settings.is_queue && rules.settings.is_ordered);
+        rules.delay_capacity != DelayCapacity::Full || (rules.spares_small_queues && has_reserve)
     }
 
     /// The room for the delayed jobs of this partition.
     pub(super) fn delay_capacity(&self, rules: &Rules) -> DelayCapacity {
+        let jobs = self.queue.delayed.len() + self.queue.parked.surplus.len();
         match rules.delay_capacity {
             _ if self.queue.lacks_memory.is_some() => DelayCapacity::Full,
-            DelayCapacity::Scarce | DelayCapacity::Full if self.queue.delayed.len() >= OWN_DELAYED / 2 => {
-                DelayCapacity::Scarce
+            // Any record may follow a delayed job of its key. The rest of the reserve is for those that are written.
+            _ if rules.settings.is_queue && rules.is_tight && self.queue.delayed.followers() >= OWN_DELAYED => {
+                DelayCapacity::Full
             }
+            DelayCapacity::Scarce | DelayCapacity::Full if jobs >= OWN_DELAYED / 2 => DelayCapacity::Scarce,
             _ => DelayCapacity::Ample,
         }
     }
@@ -369,7 +383,9 @@ impl Delivery {
                     self.queue.delayed.due_of_key(job.key).max(Some(job.due).filter(|due| *due > rules.now.wall))
                 {
                     if self.has_memory(rules) {
+                        let both = self.queue.promised.0 + self.queue.delayed.bytes();
                         self.queue.delayed.push(job);
+                        self.queue.promised.0 = both.saturating_sub(self.queue.delayed.bytes());
                         if job.due <= rules.now.wall {
                             self.queue.delayed.mark_follower(offset);
                         }
@@ -403,10 +419,10 @@ impl Delivery {
     pub(super) fn report(&mut self, all: &mut QueueStats) {
         let dead = usize::try_from(self.count(RecordRun::awaits_dead_letter)).unwrap_or(0);
         let (_, keys) = self.key_bytes();
-        let Queue { delayed, parked, given_up, counted, .. } = &mut self.queue;
+        let Queue { delayed, parked, given_up, counted, promised, .. } = &mut self.queue;
         let new = QueueStats {
             delayed: delayed.len() + parked.surplus.len(),
-            delayed_bytes: delayed.bytes() + parked.bytes() + keys,
+            delayed_bytes: delayed.bytes() + parked.bytes() + keys + promised.0,
             awaiting_dead_letters: dead + parked.count(Awaits::DeadLetter),
             ..*counted
         };

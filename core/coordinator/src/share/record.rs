@@ -13,7 +13,8 @@
 //!                                        tag 1: flags int8 (1 order by key, 2 dead letters),
 //!                                               [run's index int32, end of its back-off int64; or -1 if it is
 //!                                               rejected, -2 if it is exhausted, and awaits its dead letter],
-//!                                               lost jobs int64 only if there are any
+//!                                               lost jobs int64, [hash of an accepted receipt int64],
+//!                                               both only if there are any of either
 //!                                        tag 2: [leader epoch int32, its nonce int32]
 //! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
 //! key 1003  as key 1001                  value: [offset - 64 * page int8, delivery count int16, hash of the key int64,
@@ -52,6 +53,8 @@ const BEHIND_KEY: i64 = -3;
 
 /// The size of one run in a value.
 const RUN_BYTES: usize = 16;
+/// The acceptances that a new coordinator can confirm again. Only the latest ones can have lost their answers.
+const STORED_RECEIPTS: usize = 32;
 
 /// The part of a share group that one record stores.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -297,6 +300,8 @@ impl Delivery {
             });
         }
         self.queue.lost = reader.int64("lost").unwrap_or(0);
+        self.queue.ended.accepted =
+            read_all(reader, 8, "receipts", |it| it.int64("receipt").map(i64::cast_unsigned)).unwrap_or_default();
         Ok(())
     }
 
@@ -311,15 +316,19 @@ impl Delivery {
         let holds: Vec<(i32, i64)> = (0..).zip(&self.runs).filter_map(stored).collect();
         let flags = i8::from(self.queue.is_ordered) | (i8::from(self.queue.has_dead_letters) << 1);
         let lost = self.queue.lost;
-        (flags != 0 || lost > 0 || !holds.is_empty()).then_some(move |writer: &mut Writer| {
+        let receipts: Vec<u64> = self.queue.ended.accepted.iter().rev().take(STORED_RECEIPTS).copied().collect();
+        let has_tail = lost > 0 || !receipts.is_empty();
+        (flags != 0 || has_tail || !holds.is_empty()).then_some(move |writer: &mut Writer| {
             writer.int8(flags);
             writer.count(holds.len());
             for (at, hold) in holds {
                 writer.int32(at);
                 writer.int64(hold);
             }
-            if lost > 0 {
+            if has_tail {
                 writer.int64(lost);
+                writer.count(receipts.len());
+                receipts.iter().rev().for_each(|hash| writer.int64(hash.cast_signed()));
             }
         })
     }

@@ -8,11 +8,13 @@ use millrace_types::{Offset, Timestamp};
 
 use super::delayed::{PAGE, bit};
 use super::delivery::{Delivery, Offsets};
-use super::queue::{Rules, covers};
+use super::queue::{OWN_DELAYED, Rules, covers};
 use crate::request::share::{Job, Offer, QueueOffer};
 
 /// The memory of a page.
 const PAGE_BYTES: usize = 80;
+/// The most pages of delayed jobs that become surplus in one batch.
+const MAX_SHED: usize = 32;
 
 /// Invariant: each page has a job, and is in `by_due`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -95,6 +97,17 @@ impl Delivery {
         let (bits, due) = parked.surplus.page(number);
         parked.surplus.set(number, bits | bit(job.offset), due.min(job.due));
         parked.moved.insert(number);
+    }
+
+    /// Turns delayed jobs into surplus ones before the owner's reserve is used up, which would stop its queues.
+    pub(super) fn shed_delayed(&mut self, rules: &Rules) {
+        if !rules.is_tight || !rules.settings.is_queue || self.queue.is_ordered {
+            return;
+        }
+        while self.queue.delayed.len() > OWN_DELAYED && self.queue.delayed.changed.len() < MAX_SHED {
+            let Some(jobs) = self.queue.delayed.take_latest() else { break };
+            jobs.into_iter().for_each(|job| self.add_surplus(job));
+        }
     }
 
     /// The jobs whose due times the leader is to read again.

@@ -68,11 +68,12 @@ fn rules(env: &Env<'_>, mut settings: ShareSettings, charges: &Charges) -> Rules
         settings.max_locks = settings.max_locks.min(LOCKS_WITHOUT_ROOM);
     }
     let size = delayed.pool().size();
-    let spares_small_queues = delayed.held().saturating_sub(size) < (size / 4).max(1 << 20);
+    let (excess, reserve) = (delayed.held().saturating_sub(size), (size / 4).max(1 << 20));
+    let (spares_small_queues, is_tight) = (excess < reserve, excess >= reserve / 2);
     let (version, delay_capacity) = (env.catalog.version(), delay_capacity(delayed));
     // Parked jobs leave the last room to delayed ones, whose producers would be refused.
     let may_park = delayed.room() > delayed.held() / 8 || delayed.pool().used() < size - size / 8;
-    Rules { now: env.now, settings, version, delay_capacity, spares_small_queues, may_park }
+    Rules { now: env.now, settings, version, delay_capacity, spares_small_queues, is_tight, may_park }
 }
 
 /// An owner without room gets no new jobs. Those on their way still fit until the whole pool is in use.

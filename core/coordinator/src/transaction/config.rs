@@ -1,12 +1,15 @@
 //! The limits of a transaction coordinator, and its source of producer ids.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_pools::{Kind, Owner, Pool, Pools};
 use millrace_types::acl::ResourceType;
-use millrace_types::{ErrorCode, ProducerId};
+use millrace_types::{ErrorCode, ProducerId, Timestamp};
+
+use super::request::NamedPartition;
 
 /// Settings of a [`TransactionShard`](super::TransactionShard).
 #[derive(Debug, Clone)]
@@ -21,6 +24,8 @@ pub struct TransactionConfig {
     pub pools: TransactionPools,
     /// The source of owners. Without one, they follow from the names alone.
     pub owners: Option<Arc<dyn Owners>>,
+    /// The promotions of adopted topics. Without them, no imported id counts.
+    pub promotions: Option<Arc<dyn Promotions>>,
     /// The number of partitions of `__transaction_state`.
     pub shards: i32,
     /// Returns the partition of an id among so many.
@@ -42,6 +47,7 @@ impl Default for TransactionConfig {
             max_record_bytes: 1_000_000,
             pools: TransactionPools::new(&Pools::default(), usize::MAX),
             owners: None,
+            promotions: None,
             shards: 1,
             shard_of: |_, _| Some(0),
         }
@@ -78,6 +84,26 @@ impl TransactionPools {
 pub trait Owners: Debug + Send + Sync {
     /// The owner of the resource `name`.
     fn owner(&self, kind: ResourceType, name: &str) -> Owner;
+}
+
+/// Whether an imported id counts (adoption E17).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// No promotion has followed the import, so the source still decides.
+    Waiting,
+    /// A promotion has carried it.
+    Carried,
+    /// A promotion has gone without it, so it may be outdated.
+    Void,
+}
+
+/// Tells what the promotions of adopted topics have carried.
+pub trait Promotions: Debug + Send + Sync {
+    /// The standing of an id that was read in the metadata epoch `read`, with the partitions of its open transaction.
+    fn standing(&self, read: u64, producer: ProducerId, open: &BTreeSet<NamedPartition>) -> Standing;
+
+    /// Whether a promoted topic has followed its source after `time`.
+    fn has_copied_since(&self, time: Timestamp) -> bool;
 }
 
 /// Hands out producer ids that are unique in the cluster.

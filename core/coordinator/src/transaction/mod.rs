@@ -9,6 +9,7 @@
 
 mod config;
 mod history;
+mod import;
 mod markers;
 mod record;
 mod request;
@@ -20,10 +21,14 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use config::{Owners, ProducerIdSource, TransactionConfig, TransactionPools};
+pub use config::{Owners, ProducerIdSource, Promotions, Standing, TransactionConfig, TransactionPools};
 pub use markers::MarkerToSend;
-pub use request::{AddPartitions, EndTransaction, InitProducer, NamedPartition, TransactionFilter, TransactionRequest};
-pub use response::{DescribedTransaction, ListedTransaction, TransactionResponse};
+pub use request::{
+    AddPartitions, EndTransaction, ImportedId, InitProducer, NamedPartition, TransactionFilter, TransactionImport,
+    TransactionRequest,
+};
+pub use response::{DescribedTransaction, IdImport, ListedTransaction, TransactionResponse};
+pub use series::series_of;
 pub use shard::{TransactionCounts, TransactionShard};
 pub use state::TransactionState;
 

@@ -33,6 +33,9 @@ const PREVIOUS_EPOCH: u32 = 10_000;
 /// From feature level 4 on: an empty tag, and `first: int64, hasEmpty: int8, count: int8, (low, high: int64)...`.
 const UNPROVEN: u32 = 10_001;
 const FOLD: u32 = 10_002;
+/// From feature level 4 on, for an adopted id: `cluster: int32` and `read: int64`.
+const CLUSTER: u32 = 10_003;
+const READ: u32 = 10_004;
 
 /// The value of `transaction.version` that stands for the new flow.
 const NEW_FLOW: i16 = 2;
@@ -57,7 +60,11 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<Arc<str>, FormatError> {
 pub(super) fn max_size(id: &str, stored: &TransactionMetadata) -> usize {
     let topics = by_topic(&stored.partitions);
     let fold = stored.fold.as_ref().map_or(0, |fold| 16 + 16 * fold.producers.len());
-    96 + fold + id.len() + topics.iter().map(|(name, numbers)| 9 + name.len() + 4 * numbers.len()).sum::<usize>()
+    let adopted = if stored.cluster == 0 { 0 } else { 18 };
+    96 + fold
+        + adopted
+        + id.len()
+        + topics.iter().map(|(name, numbers)| 9 + name.len() + 4 * numbers.len()).sum::<usize>()
 }
 
 pub(super) fn encode_value(stored: &TransactionMetadata) -> Bytes {
@@ -85,6 +92,8 @@ pub(super) fn encode_value(stored: &TransactionMetadata) -> Bytes {
         stored.previous.map(|previous| (PREVIOUS_EPOCH, previous.epoch.to_be_bytes().to_vec())),
         stored.is_unproven.then(|| (UNPROVEN, Vec::new())),
         stored.fold.as_deref().map(|fold| (FOLD, encode_fold(fold))),
+        (stored.cluster != 0).then(|| (CLUSTER, stored.cluster.to_be_bytes().to_vec())),
+        stored.read.map(|read| (READ, read.to_be_bytes().to_vec())),
     ];
     writer.tagged(&tags.iter().flatten().map(|(tag, bytes)| (*tag, &bytes[..])).collect::<Vec<_>>());
     writer.finish()
@@ -112,13 +121,15 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, FormatEr
     }
     let (updated, started) = (reader.int64("lastUpdateTimestamp")?, reader.int64("startTimestamp")?);
     let (mut previous_id, mut previous_epoch, mut next_id, mut flow) = (producer.id, None, None, TransactionFlow::V1);
-    let (mut fold, mut is_unproven) = (None, false);
+    let (mut fold, mut is_unproven, mut cluster, mut read) = (None, false, 0, None);
     reader.tagged("tagged fields", |tag, mut field| {
         match tag {
             PREVIOUS_ID => previous_id = field.int64("previousProducerId")?,
             NEXT_ID => next_id = Some(field.int64("nextProducerId")?).filter(|id| *id >= 0),
             FLOW if field.int16("clientTransactionVersion")? >= NEW_FLOW => flow = TransactionFlow::V2,
             PREVIOUS_EPOCH => previous_epoch = Some(field.int16("previousProducerEpoch")?),
+            CLUSTER => cluster = field.int32("cluster")?,
+            READ => read = Some(field.int64("read")?.cast_unsigned()),
             UNPROVEN => is_unproven = true,
             FOLD => fold = Some(Box::new(decode_fold(&mut field)?)),
             _ => {}
@@ -139,6 +150,8 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, FormatEr
         started,
         fold,
         is_unproven,
+        cluster,
+        read,
     })
 }
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 use millrace_pools::Owner;
 use millrace_types::{InheritedTransaction, Producer, ProducerId, TransactionFlow, TransactionOutcome};
 
+use super::response::DescribedTransaction;
+
 /// The name of a topic and the number of one of its partitions. Kafka's records of transactions have no topic ids.
 pub type NamedPartition = (Arc<str>, i32);
 
@@ -43,6 +45,32 @@ pub enum TransactionRequest {
     /// Begins the markers of no transaction for this time, unless a pause is under way. Zero ends the pause. The answer
     /// is `Paused`.
     Pause(Duration),
+    /// Stores ids of an adoption's source. The answer is `Imported`.
+    Import(TransactionImport),
+}
+
+/// Transactional ids of an adoption's source (adoption E17).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransactionImport {
+    /// Our metadata epoch before the ids were read.
+    pub read: u64,
+    /// A number in `1..2^20` that tells this cluster's markers from those of others.
+    pub cluster: i32,
+    /// Whether no topic of the link is promoted yet, so that none of the source's producers has moved here.
+    pub is_first: bool,
+    /// The ids.
+    pub ids: Vec<ImportedId>,
+}
+
+/// One id of a [`TransactionImport`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportedId {
+    /// The transactional id.
+    pub id: Arc<str>,
+    /// Its state at the source.
+    pub state: DescribedTransaction,
+    /// Whether its producer may continue here. Otherwise only an outdated state of the id is deleted.
+    pub is_carried: bool,
 }
 
 /// The fields of `InitProducerId`.

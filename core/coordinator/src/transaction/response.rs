@@ -29,6 +29,8 @@ pub enum TransactionResponse {
         /// The partitions that lack the marker of a commit whose markers have begun.
         missing: Vec<NamedPartition>,
     },
+    /// The result for each id of an import.
+    Imported(Vec<IdImport>),
     /// The request was not served, because the client has used a newer connection since. The caller closes the
     /// connection of the request.
     Superseded,
@@ -60,4 +62,15 @@ pub struct ListedTransaction {
     pub producer: ProducerId,
     /// The state of the latest transaction.
     pub state: TransactionState,
+}
+
+/// The result of importing one id, with its byte in the answer to a routed call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdImport {
+    /// The coordinator has done as asked.
+    Done = 0,
+    /// A client has used the id here, so it stays as it is.
+    Used = 1,
+    /// The id does not fit.
+    NoRoom = 2,
 }

@@ -27,14 +27,19 @@ pub(super) struct Numbered {
 
 impl Numbered {
     pub(super) fn of(id: &str) -> Option<Self> {
-        job_of(id)?;
-        split(id).map(|(series, number)| Self { series: series.into(), number })
+        series_of(id).map(|(series, number)| Self { series: series.into(), number })
     }
 
     /// The id with `number` in the same series.
     pub(super) fn name(&self, number: i64) -> Arc<str> {
         format!("{}-{number}", self.series).into()
     }
+}
+
+/// Divides an id of the form `JOB-SUBTASK-NUMBER` before its last number.
+#[must_use]
+pub fn series_of(id: &str) -> Option<(&str, i64)> {
+    job_of(id).and_then(|_| split(id))
 }
 
 /// Returns `JOB-` if the id belongs to a series.
@@ -85,6 +90,8 @@ impl TransactionMetadata {
         let (model, other) = if self.state == Empty { (next, self) } else { (self, next) };
         let are_alike = self.folding_epoch()? == next.folding_epoch()?
             && self.timeout_ms == next.timeout_ms
+            && self.cluster == next.cluster
+            && self.read.or(next.read).is_none()
             && (other.state == Empty || other.producer.epoch == model.producer.epoch);
         let (mut fold, more) = are_alike.then(|| (self.as_fold(number), next.as_fold(number)))?;
         fold.has_empty |= more.has_empty;

@@ -43,9 +43,21 @@ impl TransactionState {
         }
     }
 
+    /// Whether no transaction is open or lacks markers.
+    #[must_use]
+    pub const fn is_idle(self) -> bool {
+        matches!(self, Self::Empty | Self::Complete(_))
+    }
+
+    /// Returns the state that has this name in Kafka's protocol.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.name() == name)
+    }
+
     /// Whether Kafka has a state of this name. That includes two transient states that this coordinator does not need.
     #[must_use]
     pub fn is_known(name: &str) -> bool {
-        Self::ALL.iter().any(|state| state.name() == name) || matches!(name, "Dead" | "PrepareEpochFence")
+        Self::named(name).is_some() || matches!(name, "Dead" | "PrepareEpochFence")
     }
 }

@@ -34,6 +34,10 @@ pub(super) struct TransactionMetadata {
     pub(super) fold: Option<Box<Fold>>,
     /// Whether the producer id was checked only against the ranges of a fold. It may be that of another id.
     pub(super) is_unproven: bool,
+    /// For an adopted id, the number by which its markers name this cluster; otherwise 0 (adoption E17).
+    pub(super) cluster: i32,
+    /// The metadata epoch in which this state was read from the source, until it changes here.
+    pub(super) read: Option<u64>,
 }
 
 /// Whether a client that has this epoch must get a new producer id instead of the next epoch.
@@ -69,6 +73,8 @@ impl TransactionMetadata {
             started: -1,
             fold: None,
             is_unproven: false,
+            cluster: last.map_or(0, |last| last.cluster),
+            read: None,
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod folding;
 mod format;
+mod imports;
 mod lost_markers;
 mod memory;
 mod stories;

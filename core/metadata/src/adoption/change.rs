@@ -6,7 +6,8 @@ use std::ops::Range;
 use millrace_types::{Offset, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
-use super::state::{Adopted, FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
+use super::carried::{Carried, ImportedIds};
+use super::state::{Adopted, FenceAcl, FenceOwner, Link, Promotion, ReturnStage, Returned, Stop};
 
 /// A change of the link or of adopted topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,10 @@ pub enum AdoptionChange {
     Update(Vec<(TopicId, TopicUpdate)>),
     /// Sets the time of the groups' offsets.
     SetOffsetsAt(Timestamp),
+    /// Sets which imported transactional ids count.
+    SetImportedIds(ImportedIds),
+    /// Sets the epoch below which an import adds no offset.
+    SetImportFloor(u64),
 }
 
 /// A change of one adopted topic.
@@ -48,6 +53,10 @@ pub enum TopicUpdate {
     Gaps(BTreeMap<i32, Range<Offset>>),
     /// Sets the stray writes of some partitions.
     Stray(BTreeMap<i32, Range<Offset>>),
+    /// Sets the transactions that stay open at the cuts.
+    Carry(Vec<Carried>),
+    /// Sets the stage of the way back.
+    Stage(ReturnStage),
 }
 
 impl AdoptionChange {
@@ -65,6 +74,7 @@ impl Adopted {
                 self.is_copied = true;
                 self.gaps.retain(|_, gaps| !gaps.is_empty());
             }
+            TopicUpdate::Carry(carried) => self.carried.clone_from(carried),
             TopicUpdate::Level(at) => self.level_at = *at,
             TopicUpdate::Stop(stopped) => self.stopped.extend(stopped),
             TopicUpdate::Fence(fence) => self.fence.clone_from(fence),
@@ -73,6 +83,7 @@ impl Adopted {
             TopicUpdate::Owner(owner) => self.fence_owner = *owner,
             TopicUpdate::Gaps(gaps) => gaps.iter().for_each(|(number, gap)| self.add_gap(*number, gap.clone())),
             TopicUpdate::Stray(stray) => self.stray.extend(stray.clone()),
+            TopicUpdate::Stage(stage) => self.return_stage = Some(*stage),
         }
     }
 }

@@ -7,7 +7,8 @@ use millrace_types::acl::Acl;
 use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::state::{FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
+use super::carried::Carried;
+use super::state::{FenceAcl, FenceOwner, Link, Promotion, ReturnStage, Returned, Stop};
 use crate::membership::Feature;
 use crate::security::Quota;
 
@@ -65,6 +66,19 @@ pub enum AdoptionCommand {
     Stray(Vec<(TopicPartition, Range<Offset>)>),
     /// Raise the time of the groups' offsets, if the link leads to this cluster.
     OffsetsAt(String, Timestamp),
+    /// Like `Promote`, after an import of the source's transactional ids (rule E17).
+    Carry {
+        /// The topics, each with the transactions that stay open.
+        topics: Vec<(TopicId, Vec<Carried>)>,
+        /// The kind of the promotion.
+        kind: Promotion,
+        /// Our metadata epoch before the ids were read.
+        read: u64,
+    },
+    /// Set the stage of promoted topics, unless their return is done.
+    Stage(Vec<TopicId>, ReturnStage),
+    /// Keep all imports that were read so far from adding offsets.
+    RaiseImportFloor,
 }
 
 impl AdoptionCommand {
@@ -73,9 +87,12 @@ impl AdoptionCommand {
     pub fn extra_feature(&self) -> Option<Feature> {
         match self {
             Self::Claim(..) | Self::Release(..) => Some(Feature::FenceClaims),
+            Self::Carry { .. } => Some(Feature::CarriedTransactions),
             Self::Gaps(_) => Some(Feature::MirrorGaps),
             Self::Stray(_) => Some(Feature::StrayWrites),
             Self::OffsetsAt(..) => Some(Feature::OffsetImportTime),
+            Self::Stage(..) => Some(Feature::ReturnStages),
+            Self::RaiseImportFloor => Some(Feature::ImportFloor),
             Self::Fence(topics) if topics.iter().any(|(_, fence)| fence.contains(&FenceAcl::Probe)) => {
                 Some(Feature::FenceProbes)
             }

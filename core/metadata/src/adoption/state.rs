@@ -7,6 +7,8 @@ use std::sync::Arc;
 use millrace_types::{BrokerId, Offset, ProducerId, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
+use super::carried::{Carried, ImportedIds};
+
 /// The prefixes of the topics in which a service or its operator keeps its own state. Its customer cannot stop their
 /// writers, and they mean nothing here. The topics of ksqlDB begin with `_confluent-ksql`, and belong to the customer.
 const VENDORS: [&str; 17] = [
@@ -42,6 +44,10 @@ pub(crate) struct Adoption {
     pub(crate) retired: BTreeSet<Arc<str>>,
     /// The groups have the offsets that they had at the source at this time, or newer ones (rule E10).
     pub(crate) offsets_at: Option<Timestamp>,
+    /// This alone outlasts the link, as the ids do.
+    pub(crate) imported_ids: ImportedIds,
+    /// An import that was read before this metadata epoch adds no offset (rule E10).
+    pub(crate) import_floor: Option<u64>,
 }
 
 /// The link to the source (rule E1). A cluster has at most one.
@@ -104,9 +110,21 @@ pub struct Adopted {
     /// The source's records above the cut of each partition (rule E13).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stray: BTreeMap<i32, Range<Offset>>,
+    /// The transactions that stay open at the cuts (rule E17).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub carried: Vec<Carried>,
+    /// The stage of the way back (rule E15). A return before feature level 4 has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_stage: Option<ReturnStage>,
 }
 
 impl Adopted {
+    /// Whether the applications may write to the source again.
+    #[must_use]
+    pub fn has_gone_back(&self) -> bool {
+        !self.returned.is_empty() && matches!(self.return_stage, None | Some(ReturnStage::Relinked | ReturnStage::Done))
+    }
+
     /// Whether a noted gap of the partition covers `offsets`.
     #[must_use]
     pub fn has_gap(&self, partition: i32, offsets: &Range<Offset>) -> bool {
@@ -160,6 +178,21 @@ pub enum FenceAcl {
     DenyWrite,
     /// Denies writes to a topic that does not exist. It shows whether the link's user is a super user.
     Probe,
+}
+
+/// The stage of a promoted topic's way back (rule E15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReturnStage {
+    /// The topic was without a link for some time, in which compaction kept no tombstones for a return.
+    Relinked,
+    /// A return runs, or has failed. Other writes at the source are still stray.
+    Begun,
+    /// The same, for a topic whose fence the return lifts.
+    Unfenced,
+    /// That return has ended unfinished, and the executor has raised the fence again.
+    Refenced,
+    /// The source has all records, and the topic takes no more.
+    Done,
 }
 
 /// The records that one partition has returned to the source.

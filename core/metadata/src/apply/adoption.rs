@@ -14,11 +14,15 @@ pub(super) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), Ap
             (adoption.link, adoption.read_epoch) = (Some(link.clone()), image.epoch + 1);
         }
         AdoptionChange::EndLink => {
+            let imported_ids = image.adoption.imported_ids;
             image.adoption = Arc::default();
+            Arc::make_mut(&mut image.adoption).imported_ids = imported_ids;
             Arc::make_mut(&mut image.security).remove_marks();
         }
         AdoptionChange::SetReadEpoch(epoch) => Arc::make_mut(&mut image.adoption).read_epoch = *epoch,
         AdoptionChange::SetOffsetsAt(at) => Arc::make_mut(&mut image.adoption).offsets_at = Some(*at),
+        AdoptionChange::SetImportFloor(epoch) => Arc::make_mut(&mut image.adoption).import_floor = Some(*epoch),
+        AdoptionChange::SetImportedIds(ids) => Arc::make_mut(&mut image.adoption).imported_ids = *ids,
         AdoptionChange::Retire(name) => {
             Arc::make_mut(&mut image.adoption).retired.insert(name.as_str().into());
         }
@@ -60,5 +64,7 @@ pub(crate) fn snapshot(image: &Image) -> impl Iterator<Item = AdoptionChange> {
         .filter_map(adopt)
         .chain(link)
         .chain(retired)
+        .chain(image.imported_ids().map(AdoptionChange::SetImportedIds))
         .chain(adoption.offsets_at.map(AdoptionChange::SetOffsetsAt))
+        .chain(adoption.import_floor.map(AdoptionChange::SetImportFloor))
 }

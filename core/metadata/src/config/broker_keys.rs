@@ -73,6 +73,8 @@ keys! {
     CLUSTER_KEY_FILE: Option<String> = key("cluster.key.file", Kind::Text(None, Valid::NotEmpty),
         "A file with the secret keys of the cluster, one a line, as 'openssl rand -hex 32' prints them. Only brokers with a key can join, and it encrypts gossip. The broker sends with the first key, accepts all, and rereads the file while it runs.")
         .decided_at_start();
+    COMPRESSED_BATCH_CHECK_ENABLE: bool = key("compressed.batch.check.enable", Kind::Boolean(true),
+        "Whether each compressed batch is decompressed to compare its records with its header. Without that, a faulty producer can store wrong offsets and times.");
     CONDITIONAL_APPEND_TOTAL_BYTES: Option<i64> = key("conditional.append.total.bytes",
         Kind::Long(optional(1 << 16, i64::MAX)),
         "Memory for the keys of all replicas on the broker. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
@@ -284,9 +286,9 @@ keys! {
          histories of their markers. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     TRANSACTIONAL_ID_EXPIRATION_MS: i64 = key("transactional.id.expiration.ms", int(1, 604_800_000),
         "How long a transactional id is kept after its last transaction.").unit(Unit::Millis);
-    WITNESS_PLACEMENT: String = dynamic("witness.placement",
-        Kind::Text(Some("dedicated"), Valid::OneOf(&["dedicated", "any"])),
+    WITNESS_PLACEMENT: Option<String> = dynamic("witness.placement",
+        Kind::Text(None, Valid::OneOf(&["dedicated", "any"])),
         "Which brokers hold the witnesses of partitions with an even number of replicas. 'dedicated': those with the role \
-         'witness'. 'any': also other brokers without a replica of the partition. Applies when \
-         partitions are created.");
+         'witness'. 'any': also other brokers without a replica of the partition. Unset, it is 'any' from feature \
+         level 4 on.");
 }

@@ -1,12 +1,27 @@
 //! The answers to DescribeConfigs: every key of a resource with its value, source and synonyms.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::key::Key;
+use super::key::{Key, Kind, Valid, list};
 use super::layers::{Candidate, DynamicConfigs, Layers, Source};
 use super::queue_keys::safe_default;
 use super::tiering::{TIERED_SEGMENT_BYTES, is_tiered};
-use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, QUEUE_NAMES, SEGMENT_BYTES, TOPIC_KEYS, broker_keys};
+use super::{
+    CLIENT_METRICS_KEYS, DEAD_LETTER_USER, FOLLOWER_REPLICATION_THROTTLED_RATE, GROUP_KEYS, INTERNAL_SEGMENT_BYTES,
+    LEADER_REPLICATION_THROTTLED_RATE, LOG_DIR, REPLICA_ALTER_LOG_DIRS_RATE, SEGMENT_BYTES, TOPIC_KEYS, broker_keys,
+    derived,
+};
+
+/// Kafka lists these keys only while they are set. Cruise Control waits until a deleted throttle has no value.
+const ONLY_IF_SET: [&str; 4] = [
+    FOLLOWER_REPLICATION_THROTTLED_RATE.name,
+    INTERNAL_SEGMENT_BYTES.name,
+    LEADER_REPLICATION_THROTTLED_RATE.name,
+    REPLICA_ALTER_LOG_DIRS_RATE.name,
+];
+
+/// The name under which tools look for the data directory.
+const LOG_DIRS: &Key = &Key { name: "log.dirs", kind: Kind::List("", Valid::Any), ..*LOG_DIR.key };
 
 /// A key of a resource, as DescribeConfigs shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +52,7 @@ pub struct DescribedSynonym {
 /// Describes every configuration key of a topic with these `overrides`.
 #[must_use]
 pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<DescribedKey> {
+    let derived = derived::keys(overrides);
     let describe = |key: &'static Key| {
         let mut candidates = layers.topic_candidates(key);
         let is_larger = |first: &Candidate| first.value.parse().is_ok_and(|bytes: i32| bytes > TIERED_SEGMENT_BYTES);
@@ -48,14 +64,13 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
             candidates.insert(0, Candidate { name: key.name, value, factor: 1, source: Source::Default });
         }
         if let Some(value) = overrides.get(key.name) {
-            // Terraform and Strimzi remove each key of the topic that their files lack.
-            let source = if key.name == QUEUE_NAMES.name { Source::Default } else { Source::Topic };
+            let source = if derived.contains(key.name) { Source::Default } else { Source::Topic };
             let own = Candidate { name: key.name, value: value.clone(), factor: 1, source };
             candidates.insert(0, own);
         }
         row(key, candidates, false)
     };
-    TOPIC_KEYS.iter().map(describe).collect()
+    TOPIC_KEYS.iter().map(describe).filter(is_listed).collect()
 }
 
 /// Describes every configuration key of a broker.
@@ -70,9 +85,20 @@ pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedKey> {
             let decided: Vec<Candidate> = decided.collect();
             candidates.splice(0..0, decided);
         }
+        // A value that is set under another name of the key is only derived for this one.
+        if let Some(first) = candidates.first().filter(|it| it.source == Source::DynamicBroker && it.name != key.name) {
+            let own = Candidate { name: key.name, source: Source::Default, ..first.clone() };
+            candidates.insert(0, own);
+        }
         row(key, candidates, !key.is_dynamic())
     };
-    broker_keys().map(describe).collect()
+    let directory = layers.get(LOG_DIR);
+    let directory = Candidate { name: LOG_DIRS.name, value: directory, factor: 1, source: Source::Static };
+    broker_keys().map(describe).filter(is_listed).chain([row(LOG_DIRS, vec![directory], true)]).collect()
+}
+
+fn is_listed(row: &DescribedKey) -> bool {
+    row.source != Source::Default || !ONLY_IF_SET.contains(&row.key.name)
 }
 
 /// Describes every configuration key of a client metrics subscription with these `overrides`.
@@ -91,9 +117,12 @@ pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Desc
 /// the name of the broker key that supplies it.
 #[must_use]
 pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<DescribedKey> {
+    let derived = derived::keys(overrides);
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };
     let describe = |key: &'static Key| {
-        let set = overrides.get(key.name).map(|value| candidate(key.name, value.clone(), Source::Group));
+        let is_derived = key.name == DEAD_LETTER_USER.name || derived.contains(key.name);
+        let source = if is_derived { Source::Default } else { Source::Group };
+        let set = overrides.get(key.name).map(|value| candidate(key.name, value.clone(), source));
         let name = key.synonyms.first().map_or(key.name, |synonym| synonym.name);
         let mut inherited = layers.topic_candidates(key);
         if inherited.is_empty() {
@@ -115,8 +144,32 @@ pub fn describe_cluster_default(dynamic: &DynamicConfigs) -> Vec<DescribedKey> {
     broker_keys().filter_map(describe).collect()
 }
 
+/// Returns a stored `value` as Kafka writes it, since tools compare texts.
+fn spelled(key: &Key, value: String) -> String {
+    match key.kind {
+        Kind::Ratio(_) | Kind::Rate(_) => value.parse::<f64>().ok().and_then(java_double).unwrap_or(value),
+        Kind::List(_, Valid::OneOf(_)) => {
+            let (mut elements, mut seen) = (list(&value), BTreeSet::new());
+            elements.retain(|element| seen.insert(*element));
+            elements.join(",")
+        }
+        _ => value,
+    }
+}
+
+/// Writes a finite number that is not negative as Java's `Double.toString` does.
+fn java_double(number: f64) -> Option<String> {
+    if number <= 0.0 || (1e-3..1e7).contains(&number) {
+        return Some(format!("{number:?}"));
+    }
+    let text = format!("{number:E}");
+    let (digits, exponent) = text.split_once('E')?;
+    let fraction = if digits.contains('.') { "" } else { ".0" };
+    Some(format!("{digits}{fraction}E{exponent}"))
+}
+
 fn row(key: &'static Key, candidates: Vec<Candidate>, read_only: bool) -> DescribedKey {
-    let shown = |value: String| if key.sensitive { None } else { Some(value) };
+    let shown = |value: String| if key.sensitive { None } else { Some(spelled(key, value)) };
     let first = candidates.first();
     let value = first.map(Candidate::scaled).or_else(|| key.default_text()).and_then(shown);
     let source = first.map_or(Source::Default, |candidate| candidate.source);

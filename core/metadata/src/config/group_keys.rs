@@ -92,8 +92,12 @@ keys! {
     SHARE_SESSION_TIMEOUT_MS: i64 = millis("share.session.timeout.ms",
         [45_000, 1, INT], &[of(GROUP_SHARE_SESSION_TIMEOUT_MS)],
         "Time without a heartbeat after which a member is removed from a share group.");
+    SHARE_TOPICS: Vec<String> = key("share.topics", Kind::List("", Valid::Any),
+        "The topics of a queue, including deleted ones. The brokers add the names.");
     SHARE_WORKER_CONCURRENCY: i64 = count("share.worker.concurrency", [1, 1, 10_000], &[],
         "How many jobs a worker of a queue may hold, however slow it is. Raise it if one consumer feeds many threads.");
+    SHARE_WORKER_MAX_JOBS: i64 = count("share.worker.max.jobs", [INT, 1, INT], &[],
+        "How many jobs a share consumer of a queue may hold, however fast it is. With 1, no job waits in its buffer.");
     SHARE_WORKER_MAX_LOCK_MS: i64 = millis("share.worker.max.lock.ms", [21_600_000, 1_000, INT], &[],
         "How long the heartbeats of a queue's worker keep the lock of a job at most.");
     STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = millis("streams.assignment.interval.ms",

@@ -94,7 +94,6 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.storage.system.enable", "topics can be tiered whenever the broker has a store: see remote.store.url"),
     ("remote.log.", "the store has fixed numbers of threads, and only the two rates max.bytes.per.second"),
     ("remote.", "tiered storage has only the `remote.` keys that `millrace config` lists"),
-    ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
     ("replica.fetch.", REPLICATION),
     ("replica.high.watermark.checkpoint.interval.ms", CHECKPOINTS),
     ("replica.socket.", REPLICATION),

@@ -77,7 +77,7 @@ keys! {
         Kind::Text(Some("CreateTime"), TIMESTAMP_TYPES),
         "Default of the topic key message.timestamp.type.");
     LOG_PREALLOCATE: bool = key("log.preallocate", Kind::Boolean(false), "Default of the topic key preallocate.");
-    LOG_RETENTION_BYTES: i64 = key("log.retention.bytes", long(-1, -1),
+    LOG_RETENTION_BYTES: i64 = key("log.retention.bytes", long(i64::MIN, -1),
         "Default of the topic key retention.bytes.").unit(Unit::Bytes);
     LOG_RETENTION_HOURS: i64 = fixed("log.retention.hours", int(-1, 168),
         "Default of the topic key retention.ms, in hours.").unit(Unit::Hours);

@@ -11,6 +11,7 @@ mod adoption_keys;
 mod broker_config;
 mod broker_keys;
 mod client_metrics;
+pub mod derived;
 mod describe;
 mod group_keys;
 mod human;

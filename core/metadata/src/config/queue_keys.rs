@@ -78,7 +78,7 @@ pub(super) fn safe_default(
     layers: &Layers<'_>,
 ) -> Option<&'static str> {
     let inherited = || layers.topic_value(overrides, key).filter(|_| !overrides.contains_key(key.name));
-    if key.name == CLEANUP_POLICY.name && overrides.contains_key(QUEUE_NAMES.name) {
+    if key.name == CLEANUP_POLICY.name && !queue_names(overrides).is_empty() {
         inherited()?.contains("compact").then_some("delete")
     } else if key.name == RETENTION_BYTES.name && TAKES_DEAD_LETTERS.is_true_in(overrides) {
         // The operator's rules judge the inherited value, so no topic may escape it.

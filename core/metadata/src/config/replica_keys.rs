@@ -24,6 +24,9 @@ keys! {
     MAX_REPLICAS: Option<i64> = key("max.replicas", Kind::Int(optional(3, i32::MAX as i64)),
         "The most replicas on this broker. One owner can create seven eighths. Unset: one for \
          each 128 KiB of memory.budget.bytes.");
+    REPLICA_ALTER_LOG_DIRS_RATE: i64 = dynamic("replica.alter.log.dirs.io.max.bytes.per.second", long(0, i64::MAX),
+        "Only stored, for tools that set it with the other throttles. A broker has one data directory, so nothing moves \
+         between directories.").unit(Unit::Bytes);
     REPLICA_CATCH_UP_BYTES_PER_SECOND: i64 = key("replica.catch.up.bytes.per.second", long(65_536, 104_857_600),
         "Rate of records to each other broker for replicas that are far behind, because they were down or are new, and for repairs.")
         .unit(Unit::Bytes);

@@ -84,6 +84,8 @@ pub struct TopicSettings {
     pub gone_folder: FolderId,
     /// The writer of the topic's records.
     pub origin: Origin,
+    /// The transactions that stay open at the cut, by their producers (rule E17).
+    pub carried: Option<std::sync::Arc<[millrace_types::ProducerId]>>,
 }
 
 /// Tells whether a topic was adopted from another cluster.
@@ -196,9 +198,12 @@ impl TopicSettings {
             ack_policy: AckPolicy::parse(&text(ACK_POLICY)),
             unclean_recovery: UncleanRecovery::parse(&text(UNCLEAN_RECOVERY_STRATEGY)),
             preallocate: layers.of_topic(overrides, PREALLOCATE),
-            retention_bytes: RETENTION_BYTES.parse(safe(RETENTION_BYTES.key)),
+            retention_bytes: RETENTION_BYTES.parse(safe(RETENTION_BYTES.key)).max(-1),
             retention_ms: long(RETENTION_MS).max(-1),
-            segment_bytes: int(SEGMENT_BYTES),
+            segment_bytes: layers
+                .of_topic(overrides, INTERNAL_SEGMENT_BYTES)
+                .and_then(|bytes| i32::try_from(bytes.max(super::topic_keys::SEGMENT_BYTES_MIN)).ok())
+                .unwrap_or_else(|| int(SEGMENT_BYTES)),
             segment_index_bytes: int(SEGMENT_INDEX_BYTES),
             segment_jitter_ms: long(SEGMENT_JITTER_MS),
             segment_ms: long(SEGMENT_MS),
@@ -217,6 +222,7 @@ impl TopicSettings {
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,
+            carried: None,
         }
         .bounded(layers)
     }
@@ -299,8 +305,8 @@ pub struct Defaults {
     pub move_reserve_bytes: Option<u64>,
     /// The most bytes that the broker fetches from the source of the link in a second.
     pub adopt_bytes_per_second: Option<u64>,
-    /// Which brokers may hold witnesses.
-    pub witness_placement: WitnessPlacement,
+    /// Which brokers may hold witnesses, if the operator has chosen.
+    pub witness_placement: Option<WitnessPlacement>,
     /// Milliseconds for which a partition remembers an idle idempotent producer.
     pub producer_expiration_ms: i64,
     /// The maximum number of client connections of the broker.
@@ -358,7 +364,7 @@ impl Defaults {
             replica_lag_max_ms: layers.get(REPLICA_LAG_TIME_MAX_MS),
             move_reserve_bytes: u64::try_from(layers.get(REPLICA_MOVE_RESERVE_BYTES)).ok(),
             adopt_bytes_per_second: layers.get(ADOPT_BYTES_PER_SECOND).map(i64::unsigned_abs),
-            witness_placement: WitnessPlacement::parse(&layers.get(WITNESS_PLACEMENT)),
+            witness_placement: layers.get(WITNESS_PLACEMENT).as_deref().map(WitnessPlacement::parse),
             producer_expiration_ms: layers.get(PRODUCER_ID_EXPIRATION_MS),
             max_connections: int(MAX_CONNECTIONS),
             max_connections_per_ip: int(MAX_CONNECTIONS_PER_IP),

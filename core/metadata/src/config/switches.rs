@@ -166,6 +166,8 @@ impl Switch {
             users.or_else(|| config.value(self.key)).filter(|_| class == AuthorizerClass::Standard)
         } else if name == SCHEMA_REGISTRY_ENABLE.name && !config.get(SCHEMA_REGISTRY_LISTENER).is_empty() {
             Some("true".to_owned())
+        } else if name == LOG_RETENTION_BYTES.name {
+            config.values.get(name).map(|bytes| if bytes.starts_with('-') { "-1".to_owned() } else { bytes.clone() })
         } else if name == LOG_RETENTION_MS.name {
             let first = config.layers().topic_candidates(RETENTION_MS.key).into_iter().next();
             first.filter(|candidate| candidate.source == Source::Static).map(|candidate| candidate.scaled())

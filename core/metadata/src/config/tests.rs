@@ -89,7 +89,7 @@ fn a_topic_shows_every_layer_below_it() {
     };
     let layers = Layers::of(&dynamic, BrokerId(1), &config);
     let rows = describe_topic(&map(&[("retention.ms", "10")]), &layers);
-    assert_eq!(rows.len(), TOPIC_KEYS.len());
+    assert_eq!(rows.len(), TOPIC_KEYS.len() - 1, "internal.segment.bytes is not set");
     let row = find(&rows, "retention.ms");
     assert_eq!((row.value.as_deref(), row.source, row.read_only), (Some("10"), Source::Topic, false));
     let shown: Vec<_> = row.synonyms.iter().map(|one| (one.name, one.value.as_deref().unwrap(), one.source)).collect();

@@ -2,7 +2,7 @@
 
 use millrace_types::schema::Strategy;
 
-use super::key::{Key, Kind, Number, Scope, Unit, Valid, range};
+use super::key::{Key, Kind, Number, Scope, Unit, Valid, optional, range};
 use super::log_keys::*;
 use super::typed::{keys, of};
 
@@ -127,6 +127,9 @@ keys! {
          unless log.index.interval.bytes is outside that range. A segment.index.bytes of up to 4 KiB allows less. \
          At 16,384 entries, the older ones are thinned.").unit(Unit::Bytes)
         .synonyms(&[of(LOG_INDEX_INTERVAL_BYTES)]);
+    INTERNAL_SEGMENT_BYTES: Option<i64> = key("internal.segment.bytes", Kind::Int(optional(1, INT)),
+        "Replaces segment.bytes. Tests for Kafka 4 get small segments by it. A value below 4096 counts as 4096.")
+        .unit(Unit::Bytes);
     LEADER_REPLICATION_THROTTLED_REPLICAS: Vec<String> = key("leader.replication.throttled.replicas",
         Kind::List("", Valid::Replicas),
         THROTTLED);
@@ -171,7 +174,7 @@ keys! {
          retention.bytes but at least 1 GiB, or for 10 GiB without that limit.").unit(Unit::Bytes);
     QUEUE_NAMES: Vec<String> = key("queue.names", Kind::List("", Valid::Any),
         "The queues whose jobs the topic holds, so that retention spares unfinished ones. Commas, blanks and percent \
-         signs in a name are percent-encoded. The brokers maintain the key, and describe its value as a default.");
+         signs in a name are percent-encoded. The brokers maintain the key, which is derived until a client sets it.");
     REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Kind::Boolean(false),
         "Whether a topic with remote.storage.enable stops copying segments; without effect on others.");
     REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Kind::Boolean(false),
@@ -181,8 +184,8 @@ keys! {
         .unit(Unit::Millis);
     REMOTE_STORAGE_ENABLE: bool = key("remote.storage.enable", Kind::Boolean(false),
         "Whether sealed segments are copied to the remote store.");
-    RETENTION_BYTES: i64 = key("retention.bytes", long(-1, -1),
-        "Size of a partition above which its oldest segments are deleted; -1 for no limit.").unit(Unit::Bytes)
+    RETENTION_BYTES: i64 = key("retention.bytes", long(i64::MIN, -1),
+        "Size of a partition above which its oldest segments are deleted; -1 or less for no limit.").unit(Unit::Bytes)
         .synonyms(&[of(LOG_RETENTION_BYTES)]);
     RETENTION_MS: i64 = key("retention.ms", long(-1, 604_800_000),
         "Age of the newest record in a segment after which the segment is deleted; -1 for no limit.")

@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 
 use super::key::{Key, Kind, Scope, Unit, list, optional};
 use super::layers::Layers;
-use super::{CLEANUP_POLICY, topic_key};
+use super::{CLEANUP_POLICY, INTERNAL_SEGMENT_BYTES, RETENTION_BYTES, SEGMENT_BYTES, topic_key};
 use crate::item_error::{ItemError, Outcome};
 use crate::name::check_topic_name;
 
@@ -165,6 +165,8 @@ fn in_effect(layers: &Layers<'_>, overrides: &Overrides, key: &Key) -> String {
         _ if key.name.starts_with("retention.") && layers.of_topic(overrides, CLEANUP_POLICY).is_empty() => {
             "-1".to_owned()
         }
+        _ if key.name == RETENTION_BYTES.name && value.starts_with('-') => "-1".to_owned(),
+        _ if key.name == SEGMENT_BYTES.name => overrides.get(INTERNAL_SEGMENT_BYTES.name).cloned().unwrap_or(value),
         _ => value,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_types::{ErrorCode, Timestamp, TopicId};
 
 use super::Image;
-use crate::adoption::Link;
+use crate::adoption::{ImportedIds, Link, ReturnStage};
 use crate::item_error::ItemError;
 use crate::topic::Topic;
 
@@ -39,6 +39,30 @@ impl Image {
     #[must_use]
     pub fn imported_offsets_at(&self) -> Option<Timestamp> {
         self.adoption.offsets_at
+    }
+
+    /// An import that was read before this metadata epoch adds no offset (rule E10).
+    #[must_use]
+    pub fn import_floor(&self) -> u64 {
+        self.adoption.import_floor.unwrap_or(0)
+    }
+
+    /// The answer to a producer, if `topic` has returned to the link's source (rule E15).
+    #[must_use]
+    pub fn return_refusal(&self, topic: &Topic) -> Option<ItemError> {
+        let is_done = topic.adopted.as_ref()?.return_stage == Some(ReturnStage::Done);
+        let (name, link) = (&topic.name, &self.link_of(topic).filter(|_| is_done)?.name);
+        let text = format!(
+            "Topic '{name}' has returned to the source of the link '{link}'. Write there. `millrace adopt recopy \
+             {name}` begins another move."
+        );
+        Some(ItemError::new(ErrorCode::PolicyViolation, text))
+    }
+
+    /// Tells which imported transactional ids count (rule E17). `None` until a promotion has said so.
+    #[must_use]
+    pub fn imported_ids(&self) -> Option<ImportedIds> {
+        Some(self.adoption.imported_ids).filter(|ids| *ids != ImportedIds::default())
     }
 
     /// The topic that clients know by this id (rule E5).

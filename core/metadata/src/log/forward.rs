@@ -47,6 +47,7 @@ impl Log {
     fn all_can_read(&self, commands: &[Command]) -> bool {
         let feature = |command: &Command| match command {
             Command::Membership(MembershipCommand::FinalizeWithout(_)) => Some(Feature::LostBrokers),
+            Command::Membership(MembershipCommand::AddWitnesses) => Some(Feature::AutomaticWitnesses),
             Command::Membership(_) => Some(Feature::DynamicMembership),
             Command::Security(_) => Some(Feature::Security),
             Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),

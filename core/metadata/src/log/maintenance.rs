@@ -1,7 +1,7 @@
-//! The maintenance commands that the log submits by itself (membership U4, J12, J8, J15).
+//! The maintenance commands that the log submits by itself (membership U4, J12, J8, J15, J17).
 //!
 //! They finalize an upgrade, change the acceptors, open a new cluster to clients, give the internal topics more
-//! replicas, and forget brokers that were given an id but never registered.
+//! replicas, add witnesses, and forget brokers that were given an id but never registered.
 //!
 //! Each command is checked again when it is planned, so two brokers that submit the same one do no harm.
 
@@ -15,6 +15,7 @@ use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
 use crate::identity::Acceptor;
 use crate::image::Image;
+use crate::late_witness::late_witnesses;
 use crate::membership::{Feature, Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
 use crate::redundancy::{ShortTopic, short_topics};
@@ -49,6 +50,9 @@ impl Log {
         self.maintenance.is_submitted = true;
         if let Command::EnsureInternalTopic { name } = &command {
             self.maintenance.raised.insert(name.clone(), self.now);
+        }
+        if matches!(command, Command::Membership(MembershipCommand::AddWitnesses)) {
+            self.maintenance.witnessed = Some(self.now);
         }
         let deadline = self.now.after(self.pace.commit_timeout(&self.settings));
         self.queue.push_back(Request { origin: Origin::Maintenance, commands: vec![command], deadline });
@@ -90,7 +94,8 @@ impl Log {
         let admission = self.stale_admission();
         let is_lowest =
             !health.current.iter().any(|id| *id < self.me.broker && !self.maintenance.degraded.contains(id));
-        let duties = [acceptors, admission, self.opening(&health), self.raising(&health)];
+        let witnessing = if is_lowest { self.witnessing(&health) } else { None };
+        let duties = [acceptors, admission, self.opening(&health), self.raising(&health), witnessing];
         duties.into_iter().flatten().filter(|_| is_lowest).min_by_key(|(at, _)| *at)
     }
 
@@ -152,6 +157,20 @@ impl Log {
         });
         let earliest = self.maintenance.rack_missing.map_or(Instant::ZERO, |since| since.after(RACK_WAIT));
         due.min().map(|(at, name)| (at.max(earliest), Command::EnsureInternalTopic { name: name.to_owned() }))
+    }
+
+    /// Returns the command that adds missing witnesses. The search reads all partitions, so its result is kept.
+    fn witnessing(&mut self, health: &Health) -> Option<(Instant, Command)> {
+        let (image, state) = (&self.durable, &mut self.maintenance);
+        if state.searched.as_ref().is_none_or(|(epoch, current)| *epoch != image.epoch() || *current != health.current)
+        {
+            state.searched = Some((image.epoch(), health.current.clone()));
+            state.lacks_witness = !late_witnesses(image, |id| health.current.contains(&id)).is_empty();
+        }
+        let waits =
+            [state.witnessed.map(|at| at.after(RAISE_INTERVAL)), state.rack_missing.map(|at| at.after(RACK_WAIT))];
+        let at = waits.into_iter().flatten().fold(self.now, Ord::max);
+        state.lacks_witness.then_some((at, Command::Membership(MembershipCommand::AddWitnesses)))
     }
 
     fn stale_admission(&mut self) -> Option<(Instant, Command)> {

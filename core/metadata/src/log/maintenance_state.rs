@@ -1,6 +1,6 @@
 //! The state of the work that the log begins by itself: catching up, and maintenance commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::identity::Acceptor;
@@ -30,6 +30,12 @@ pub(super) struct Maintenance {
     pub(super) admitted: BTreeMap<BrokerId, Instant>,
     /// When each internal topic was last to be raised.
     pub(super) raised: BTreeMap<String, Instant>,
+    /// When witnesses were last to be added.
+    pub(super) witnessed: Option<Instant>,
+    /// The epoch and the reachable brokers of the last search for missing witnesses.
+    pub(super) searched: Option<(u64, BTreeSet<BrokerId>)>,
+    /// Whether that search has found a witness to add.
+    pub(super) lacks_witness: bool,
 }
 
 /// Tracks this broker's fetch of missing metadata, and the snapshot that it serves to other brokers.

@@ -44,6 +44,8 @@ pub enum MembershipCommand {
     Finish(u64),
     /// Reserve an additional range of producer ids, for a broker that has used up those of its start.
     ReserveProducerIds,
+    /// Give a witness to partitions that lack one (membership J17).
+    AddWitnesses,
 }
 
 /// A broker that asks to join.

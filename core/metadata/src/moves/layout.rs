@@ -74,8 +74,10 @@ pub(super) struct Item {
     pub(super) partition: TopicPartition,
     /// The positions of its planned brokers in [`Layout::hosts`], the preferred leader first.
     pub(super) hosts: Vec<usize>,
-    /// The rack of its witness, if that stays and has one.
-    pub(super) witness_rack: Option<usize>,
+    /// The position of its witness's broker, if the witness stays.
+    pub(super) witness: Option<usize>,
+    /// Whether a replica is unreachable, so that the majority may depend on the witness.
+    pub(super) needs_witness: bool,
     /// The load of one replica.
     pub(super) load: Load,
     /// Whether the item is in [`Layout::changed`].
@@ -173,11 +175,12 @@ impl Layout {
         bytes.max(rate)
     }
 
-    /// How many of `hosts` are in the rack of `host`, and whether the witness of the partition `item` is.
+    /// How many of `hosts` are in the rack of `host`, and whether the witness of the partition `item` is. A
+    /// witness on `host` itself does not count, since a replica would displace it.
     #[mutation(LoseRack => (0, false))]
     pub(super) fn crowd(&self, item: usize, host: usize, hosts: impl IntoIterator<Item = usize>) -> (usize, bool) {
         let rack = self.hosts[host].rack;
         let replicas = hosts.into_iter().filter(|other| self.hosts[*other].rack == rack).count();
-        (replicas, self.items[item].witness_rack == Some(rack))
+        (replicas, self.items[item].witness.is_some_and(|at| at != host && self.hosts[at].rack == rack))
     }
 }

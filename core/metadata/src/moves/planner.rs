@@ -150,10 +150,10 @@ impl Planner {
         let need = self.need(topic, partition, known, &hosts);
         if need.is_some() || (self.levels && known.reassignment.is_none()) {
             self.needs.extend(need);
-            let has_rack = |id: &BrokerId| self.image.broker(*id).is_some_and(|broker| broker.rack.is_some());
-            let witness = known.target_witness().filter(|id| has_rack(id) && !self.moves_witness(known));
-            let witness_rack = witness.and_then(|id| self.layout.position(id)).map(|host| self.layout.hosts[host].rack);
-            self.layout.items.push(Item { partition, hosts, witness_rack, load, is_changed: false });
+            let staying = known.target_witness().filter(|_| !self.moves_witness(known));
+            let witness = staying.and_then(|id| self.layout.position(id));
+            let needs_witness = known.replicas.iter().any(|id| self.absent.avoided.contains(id));
+            self.layout.items.push(Item { partition, hosts, witness, needs_witness, load, is_changed: false });
         }
         Phase::Read { topic: at, partition: number + 1 }
     }

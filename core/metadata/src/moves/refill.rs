@@ -52,8 +52,12 @@ fn receiver(layout: &Layout, hosts: &[usize], before: &[usize], item: usize) -> 
         let crowd = layout.crowd(item, host, hosts.iter().copied());
         let lacks_space = layout.hosts[host].room_after(load).is_none();
         let space = (lacks_space, lacks_space && !before.contains(&host));
+        // A witness loses its vote before its broker copies records. That weakens the partition during the move, and
+        // leaves a single voter if the other replica is lost.
+        let displaces = layout.items[item].witness == Some(host);
+        let isolates = displaces && layout.items[item].needs_witness;
         // Floats are not `Ord`, so compare their bits. For non-negative floats this gives the same order.
-        (crowd, space, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
+        (isolates, crowd, space, displaces, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
     };
     layout.open().filter(|host| !hosts.contains(host)).min_by_key(|host| rank(*host))
 }

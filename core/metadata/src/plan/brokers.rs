@@ -10,7 +10,7 @@ use crate::entry::Change;
 use crate::force::SKIPPED_NUMBERS;
 use crate::image::Image;
 use crate::membership::{
-    Admission, Applicant, Feature, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
+    Admission, Applicant, Feature, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult, OperationKind,
     returned_directory,
 };
 use crate::outcome::CommandResult;
@@ -39,6 +39,7 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
         MembershipCommand::Cancel(number) => operations::cancel(image, number),
         MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
         MembershipCommand::Finish(number) => operations::finish(image, number),
+        MembershipCommand::AddWitnesses => super::reassignments::add_witnesses(image),
         MembershipCommand::ReserveProducerIds => CommandPlan::new(
             vec![Change::Membership(MembershipChange::ReserveProducerIds)],
             CommandResult::Membership(MembershipResult::Reserved(image.membership().producer_id_ranges)),
@@ -202,8 +203,19 @@ fn forget(image: &Image, id: BrokerId) -> CommandPlan {
         return CommandPlan::refused(ErrorCode::BrokerIdNotRegistered, &text);
     }
     if let Some(duty) = duty_of(image, id) {
+        if has_only_witnesses(image, id) {
+            return operations::begin(image, OperationKind::Decommission { broker: id, reduce_replicas: false }, None);
+        }
         let text = format!("Broker {id} cannot be removed: {duty}. Run `millrace cluster decommission {id}`.");
         return CommandPlan::refused(ErrorCode::InvalidRequest, &text);
     }
     done(removal(image, id))
+}
+
+/// Whether a data broker has no duty but witnesses, which Kafka's tools can neither see nor move.
+fn has_only_witnesses(image: &Image, id: BrokerId) -> bool {
+    image.membership().supports(Feature::AutomaticWitnesses)
+        && image.broker(id).is_some_and(|broker| broker.holds_data())
+        && image.acceptors().iter().all(|acceptor| acceptor.broker != id)
+        && image.unsorted_topics().all(|topic| topic.partitions_on(id).next().is_none())
 }

@@ -60,7 +60,8 @@ pub(super) fn grow(
     request: &NewPartitions,
     total: &mut usize,
 ) -> Result<NewAssignments, ItemError> {
-    if topic.is_reassigned() {
+    // The cluster adds witnesses by itself, so a client cannot know that it would have to wait.
+    if topic.partitions.iter().any(Assignment::moves_replicas) {
         let text = format!("A partition reassignment is in progress for the topic '{}'.", topic.name);
         return Err(ItemError::new(ErrorCode::ReassignmentInProgress, text));
     }

@@ -42,6 +42,14 @@ pub(super) fn changed(
     }
 }
 
+/// Whether `operation` names `key`.
+pub(super) fn names(operation: &ConfigOperation, key: &str) -> bool {
+    match operation {
+        ConfigOperation::Replace(values) => values.iter().any(|(name, _)| name == key),
+        ConfigOperation::Incremental(steps) => steps.iter().any(|(name, ..)| name == key),
+    }
+}
+
 /// Refuses a key that appears twice or has no value. Each item of `keys` is a key, and whether its value is missing.
 fn check_keys<'a>(keys: impl Iterator<Item = (&'a str, bool)>, names: &mut BTreeSet<&'a str>) -> Result<(), ItemError> {
     let mut nulls = Vec::new();
@@ -85,8 +93,8 @@ fn step(
             let old = configs.get(key).cloned().or_else(|| row.default_text()).unwrap_or_default();
             let mut elements = list(&old);
             if kind == ConfigOperationKind::Append {
-                let fresh: Vec<&str> = list(value).into_iter().filter(|new| !elements.contains(new)).collect();
-                elements.extend(fresh);
+                let mut seen: BTreeSet<&str> = elements.iter().copied().collect();
+                elements.extend(list(value).into_iter().filter(|new| seen.insert(*new)));
             } else {
                 let gone = list(value);
                 elements.retain(|element| !gone.contains(element));

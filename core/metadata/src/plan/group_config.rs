@@ -4,9 +4,9 @@ use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::ErrorCode;
 use millrace_types::acl::ResourceType;
 
-use super::edit::{Configs, changed};
+use super::edit::{Configs, changed, invalid, names};
 use crate::command::ConfigOperation;
-use crate::config::{BrokerConfig, Share, check_queue_limits, group_key};
+use crate::config::{BrokerConfig, Share, check_queue_limits, derived, group_key, is_queue_key};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
@@ -85,16 +85,7 @@ pub(super) fn plan(
     }
     let none = Configs::new();
     let current = image.group_configs().get(name).unwrap_or(&none);
-    let mut overrides = Configs::new();
-    for (key, value) in changed(current, operation, group_key)? {
-        let Some(row) = group_key(&key) else {
-            return refused(ErrorCode::InvalidConfig, &format!("Unknown group config name: {key}"));
-        };
-        let value =
-            row.normalize(&value).map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
-        overrides.insert(key, value);
-    }
-    super::queues::check_group(&mut overrides, image)?;
+    let overrides = wanted(image, current, operation)?;
     if overrides == *current {
         return Ok(None);
     }
@@ -109,4 +100,28 @@ pub(super) fn plan(
         return refused(ErrorCode::PolicyViolation, &text);
     }
     Ok(Some(Change::SetGroupConfig { group: name.to_owned(), overrides }))
+}
+
+/// Returns the normalized settings of a group after `operation`. A derived key that the operation does not name stays
+/// while the group is a queue.
+pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperation) -> Result<Configs, ItemError> {
+    let mut old = current.clone();
+    old.remove(derived::ENTRY);
+    let mut new = changed(&old, operation, group_key)?;
+    let mut marked = derived::keys(&new);
+    new.remove(derived::ENTRY);
+    for key in derived::keys(current).into_iter().filter(|key| !names(operation, key)) {
+        new.extend(old.remove_entry(&key));
+        marked.insert(key);
+    }
+    for (key, value) in &mut new {
+        let row = group_key(key).ok_or_else(|| invalid(&format!("Unknown group config name: {key}")))?;
+        *value = row.normalize(value).map_err(|error| invalid(&error.to_string()))?;
+    }
+    super::queues::check_group(&mut new, image)?;
+    if !new.keys().any(|key| is_queue_key(key)) {
+        new.retain(|key, _| !marked.contains(key));
+    }
+    derived::mark(&mut new, marked);
+    Ok(new)
 }

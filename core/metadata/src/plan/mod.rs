@@ -28,6 +28,7 @@ pub mod stakes;
 mod switches;
 mod tiering;
 mod topic_config;
+mod topic_edit;
 
 use std::collections::{BTreeMap, BTreeSet};
 

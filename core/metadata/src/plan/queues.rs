@@ -6,7 +6,8 @@ use super::edit::invalid;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
     DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
-    RETENTION_BYTES, SHARE_GUARD_ENABLE, TAKES_DEAD_LETTERS, escape_queue_name, is_queue_key, queue_names,
+    RETENTION_BYTES, SHARE_GUARD_ENABLE, SHARE_TOPICS, TAKES_DEAD_LETTERS, escape_queue_name, is_queue_key,
+    queue_names,
 };
 use crate::image::Image;
 use crate::membership::Feature;
@@ -50,11 +51,10 @@ fn check_known(key: &str, image: &Image) -> Outcome<()> {
     Err(invalid(&format!("{key} needs a finalized upgrade: run `millrace cluster finalize`.")))
 }
 
-/// Gives `queue.names` one spelling, so that a name can be subtracted.
+/// Gives each name in `queue.names` one spelling, so that it can be subtracted.
 fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     let names: Vec<_> = queue_names(configs).iter().map(|id| escape_queue_name(id)).collect();
     if names.is_empty() {
-        configs.remove(QUEUE_NAMES.name);
         return Ok(());
     }
     if image.defaults().is_of_cluster(name) {
@@ -63,7 +63,10 @@ fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> 
     if names.len() > MAX_QUEUES {
         return Err(invalid(&format!("{QUEUE_NAMES} can have at most {MAX_QUEUES} names.")));
     }
-    configs.insert(QUEUE_NAMES.name.to_owned(), names.join(","));
+    let given = QUEUE_NAMES.set_in(configs).unwrap_or_default();
+    if given.len() != names.len() || given.iter().any(|one| !names.contains(one)) {
+        configs.insert(QUEUE_NAMES.name.to_owned(), names.join(","));
+    }
     // A topic with queues inherits no compaction, so retention would delete the values that this one keeps.
     if image.topic(name).is_some_and(|topic| topic.settings.compact) {
         let policy = image.layers().topic_value(configs, CLEANUP_POLICY.key).filter(|it| it.contains("compact"));
@@ -72,8 +75,8 @@ fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> 
     Ok(())
 }
 
-/// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit becomes its
-/// own, so that no change of the brokers' defaults ends a guarantee.
+/// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit is stored
+/// with it, so that no change of the brokers' defaults ends a guarantee.
 pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_DEAD_LETTERS.name) {
         check_supported(image)?;
@@ -111,8 +114,8 @@ pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| is_queue_key(key)) {
         check_supported(image)?;
     }
-    if configs.contains_key(SHARE_GUARD_ENABLE.name) {
-        check_known(SHARE_GUARD_ENABLE.name, image)?;
+    for key in [SHARE_GUARD_ENABLE.name, SHARE_TOPICS.name].into_iter().filter(|key| configs.contains_key(*key)) {
+        check_known(key, image)?;
     }
     match configs.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()) {
         Some(name) if name.starts_with("__") => Err(invalid(&format!("{DEAD_LETTER_TOPIC} must not begin with '__'."))),

@@ -10,6 +10,8 @@ use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND};
 use crate::command::{AlterReassignments, FinishReassignment, ReassignPartition};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::late_witness::late_witnesses;
+use crate::membership::MembershipResult;
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::placement::Witnesses;
 use crate::reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
@@ -95,7 +97,14 @@ pub(super) fn witness(
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
     let present = [known.witness, known.target_witness()].into_iter().flatten();
     let stays = present.filter(|id| !taken.contains(id)).find(|_| replicas.len().is_multiple_of(2));
+    taken.extend(witnesses.postponed());
     stays.or_else(|| witnesses.choose(replicas, &taken, usize::try_from(partition).unwrap_or(0)))
+}
+
+/// Begins the reassignments that only add a witness (membership J17).
+pub(super) fn add_witnesses(image: &Image) -> CommandPlan {
+    let changes = late_witnesses(image, |id| !image.is_unreachable(id)).into_iter().map(Change::SetTarget).collect();
+    CommandPlan::new(changes, CommandResult::Membership(MembershipResult::Done))
 }
 
 /// Completes a reassignment if the reported voters are the target brokers, each with its registered data directory.

@@ -6,7 +6,7 @@ use super::CommandPlan;
 use super::create_topics::Draft;
 use super::limits::Limits;
 use crate::command::{Command, CreateTopics, DeleteTopics, NewTopic, RestoreTopic, TopicRef};
-use crate::config::REMOTE_STORAGE_ENABLE;
+use crate::config::{REMOTE_STORAGE_ENABLE, derived, list};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::Feature;
@@ -55,12 +55,16 @@ fn draft(
     undo: Option<&Undo>,
 ) -> Outcome<(Vec<Change>, TopicRecord, CreatedTopic)> {
     super::tiering::check_new_folder(&topic.name, image)?;
+    let marked = topic.configs.iter().find(|(key, _)| key == derived::ENTRY).and_then(|(_, keys)| keys.as_deref());
+    let is_set = !list(marked.unwrap_or_default()).contains(&REMOTE_STORAGE_ENABLE.name);
     let is_tiered = topic
         .configs
         .extract_if(.., |(key, _)| key == REMOTE_STORAGE_ENABLE.name)
         .all(|(_, value)| value.as_deref() != Some("false"));
     if is_tiered || !image.membership().supports(Feature::Undo) {
         topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
+    } else if is_set {
+        topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("false".to_owned())));
     }
     let old = image.topic(&topic.name).filter(|old| undo.is_some_and(|undo| undo.replaces == Some(old.id)));
     let (mut image, mut deletion) = (image.clone(), Vec::new());

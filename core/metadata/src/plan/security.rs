@@ -35,11 +35,11 @@ pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> C
     }
     let security = image.security();
     let (changes, result) = match command {
-        SecurityCommand::CreateAcls(created) => acls::create(security, created),
+        SecurityCommand::CreateAcls(created) => acls::create(image, created),
         SecurityCommand::DeleteAcls(filters) => acls::delete(security.acls(), filters),
         SecurityCommand::AlterUsers(changed) => users::alter(security, ids, &changed),
         SecurityCommand::DeleteUnlistedUser(name) => users::delete_unlisted(image, &name),
-        SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(security, entities, validate_only),
+        SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(image, entities, validate_only),
         SecurityCommand::CreateInitialUsers(initial) => match initial.check() {
             Ok(()) => users::create_initial(security, ids, initial),
             Err(error) => return CommandPlan::refused(error.code, &error.message),

@@ -6,8 +6,8 @@ use super::edit::{Configs, changed};
 use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
-    LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, QUEUE_NAMES, TOPIC_RULES, broker_key, startup_key, topic_key,
-    why_no_effect,
+    LOG_CLEANUP_POLICY, LOG_RETENTION_BYTES, Layers, POLICY_KEYS, REPLICA_ALTER_LOG_DIRS_RATE, TOPIC_RULES, broker_key,
+    startup_key, why_no_effect,
 };
 use crate::entry::Change;
 use crate::image::Image;
@@ -73,17 +73,17 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
 
 /// The checked settings of `topic` after `operation`.
 pub(super) fn overrides(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Result<Configs, ItemError> {
-    let mut wanted = changed(&topic.overrides, operation, topic_key)?;
-    // A tool that replaces all settings by those of its file knows nothing of the queues.
-    if let (ConfigOperation::Replace(_), Some(names)) = (operation, topic.overrides.get(QUEUE_NAMES.name)) {
-        wanted.entry(QUEUE_NAMES.name.to_owned()).or_insert_with(|| names.clone());
-    }
+    let wanted = super::topic_edit::wanted(image, topic, operation)?;
     let overrides = topic_config::check(&topic.name, wanted, image)?;
     kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
     Ok(overrides)
 }
 
-fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> Result<Option<Change>, ItemError> {
+pub(super) fn broker(
+    image: &Image,
+    id: Option<BrokerId>,
+    operation: &ConfigOperation,
+) -> Result<Option<Change>, ItemError> {
     if let Some(id) = id
         && image.broker(id).is_none()
     {
@@ -167,9 +167,12 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
+    let is_new = key == REPLICA_ALTER_LOG_DIRS_RATE.name
+        || (key == LOG_RETENTION_BYTES.name && value.parse().is_ok_and(|bytes: i64| bytes < -1));
     if (POLICY_KEYS.contains(&key) && !image.membership().supports(Feature::SharedDefaults))
         || (key.ends_with(".throttled.rate") && !image.membership().supports(Feature::ThrottledRates))
         || (key.starts_with("broker.lost.timeout") && !image.membership().supports(Feature::LostBrokers))
+        || (is_new && !image.membership().supports(Feature::DerivedSettings))
         || (key == TOPIC_RULES.name && !image.membership().supports(Feature::TopicRules))
     {
         let text = format!(

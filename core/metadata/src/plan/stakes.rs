@@ -6,14 +6,15 @@
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{Offset, TopicId, TopicPartition};
+use millrace_types::{BrokerId, Offset, TopicId, TopicPartition};
 
-use super::edit::{Configs, changed};
+use super::edit::Configs;
 use crate::command::{ConfigOperation, ConfigResource, ResourceChange};
 use crate::config::{
-    DEAD_LETTER_TOPIC, GroupKey, QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHARE_GUARD_ENABLE,
-    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, TopicSettings, group_key, is_tiered, protects_jobs,
+    DEAD_LETTER_TOPIC, GroupKey, Layers, QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHARE_GUARD_ENABLE,
+    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, TopicSettings, is_tiered, protects_jobs,
 };
+use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::topic::Topic;
@@ -50,6 +51,8 @@ pub enum Jobs {
     Begun,
     /// Unfinished, in a partition for which it has none.
     NotBegun,
+    /// Unfinished, while the queue has workers or writes dead letters.
+    Active,
     /// Dead, and neither sent again nor discarded.
     Dead,
 }
@@ -66,6 +69,7 @@ pub enum Place {
 }
 
 const DELETED: &str = "would be deleted";
+const EXPIRED: &str = "a lower retention could delete";
 const FORGOTTEN: &str = "would lose their state";
 
 /// Before the finalization, nobody could set the key that forces a change.
@@ -100,6 +104,15 @@ pub fn of_deletion(image: &Image, topic: &Topic, place: Place) -> Vec<Stake> {
     [Jobs::Unfinished, Jobs::Dead].into_iter().flat_map(|jobs| in_topic(image, topic, jobs, place, DELETED)).collect()
 }
 
+/// The stakes of deleting `topic` itself. That also deletes the dead letters that come after the check.
+#[must_use]
+pub fn of_topic_deletion(image: &Image, topic: &Topic) -> Vec<Stake> {
+    let mut stakes = of_deletion(image, topic, Place::Topic(topic.id));
+    let senders = in_topic(image, topic, Jobs::Dead, Place::Anywhere, "could die during the deletion and be lost");
+    stakes.extend(senders.into_iter().map(|stake| Stake { jobs: Jobs::Active, ..stake }));
+    stakes
+}
+
 /// The stakes of adding partitions to `topic`.
 #[must_use]
 pub fn of_growth(image: &Image, topic: &Topic) -> Vec<Stake> {
@@ -128,9 +141,29 @@ pub fn of_settings(image: &Image, change: &ResourceChange) -> Vec<Stake> {
     let stakes = match &change.resource {
         ConfigResource::Topic(name) => of_topic_settings(image, name, &change.operation),
         ConfigResource::Group(id) => of_group_settings(image, id, &change.operation),
-        ConfigResource::Broker(_) | ConfigResource::ClientMetrics(_) => None,
+        ConfigResource::Broker(id) => of_broker_settings(image, *id, &change.operation),
+        ConfigResource::ClientMetrics(_) => None,
     };
     stakes.unwrap_or_default()
+}
+
+fn keeps_less(old: &TopicSettings, new: &TopicSettings) -> bool {
+    // As an unsigned number, -1 is the greatest limit.
+    let is_lower = |old: i64, new: i64| new.cast_unsigned() < old.cast_unsigned();
+    is_lower(old.retention_ms, new.retention_ms) || is_lower(old.retention_bytes, new.retention_bytes)
+}
+
+/// A dead-letter topic can inherit its retention from the broker `id`, or from all.
+fn of_broker_settings(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> Option<Vec<Stake>> {
+    let Ok(Some(Change::SetBrokerConfig { overrides, .. })) = super::set_configs::broker(image, id, operation) else {
+        return None;
+    };
+    let old = Layers { broker: id.and_then(|id| image.broker_configs().brokers.get(&id)), ..image.layers() };
+    let new =
+        if id.is_some() { Layers { broker: Some(&overrides), ..old } } else { Layers { default: &overrides, ..old } };
+    let loses = |own: &Configs| keeps_less(&TopicSettings::resolve(own, &old), &TopicSettings::resolve(own, &new));
+    let topics = image.topics().filter(|topic| topic.settings.takes_dead_letters && loses(&topic.overrides));
+    Some(topics.flat_map(|topic| in_topic(image, topic, Jobs::Dead, Place::Topic(topic.id), EXPIRED)).collect())
 }
 
 fn of_topic_settings(image: &Image, name: &str, operation: &ConfigOperation) -> Option<Vec<Stake>> {
@@ -140,15 +173,12 @@ fn of_topic_settings(image: &Image, name: &str, operation: &ConfigOperation) -> 
     let at = |jobs, harm| in_topic(image, topic, jobs, Place::Topic(topic.id), harm);
     let mut stakes = at(Jobs::Unfinished, "retention would no longer spare");
     stakes.retain(|it| !new.queues.contains(&it.queue));
-    // As an unsigned number, -1 is the greatest limit.
-    let is_lower = |old: i64, new: i64| new.cast_unsigned() < old.cast_unsigned();
-    let keeps_less = is_lower(old.retention_ms, new.retention_ms) || is_lower(old.retention_bytes, new.retention_bytes);
     let ends_tiering = topic.is_tiered() && !is_tiered(&configs);
     let harms = [
         (old.is_scheduled && !new.is_scheduled, Jobs::Unfinished, "could run before they are due"),
         (ends_tiering, Jobs::Unfinished, "may be only in the remote store"),
         (ends_tiering, Jobs::Dead, "may be only in the remote store"),
-        (keeps_less, Jobs::Dead, "a lower retention could delete"),
+        (keeps_less(old, &new), Jobs::Dead, EXPIRED),
         (!new.takes_dead_letters, Jobs::Dead, "would no longer be protected"),
     ];
     stakes.extend(harms.into_iter().filter(|(applies, ..)| *applies).flat_map(|(_, jobs, harm)| at(jobs, harm)));
@@ -161,11 +191,7 @@ fn value(configs: &Configs, key: GroupKey<String>) -> String {
 
 fn of_group_settings(image: &Image, id: &str, operation: &ConfigOperation) -> Option<Vec<Stake>> {
     let old = image.group_configs().get(id)?;
-    let mut new = changed(old, operation, group_key).ok()?;
-    for (key, text) in &mut new {
-        *text = group_key(key)?.normalize(text).ok()?;
-    }
-    super::queues::check_group(&mut new, image).ok()?;
+    let new = super::group_config::wanted(image, old, operation).ok()?;
     let changes = |key| value(old, key) != value(&new, key);
     let becomes = |key, text: &str| changes(key) && value(&new, key) == text;
     let begins_later = changes(SHARE_AUTO_OFFSET_RESET) && !becomes(SHARE_AUTO_OFFSET_RESET, "earliest");

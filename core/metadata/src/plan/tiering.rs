@@ -8,7 +8,8 @@ use super::edit::{Configs, invalid};
 use super::restore_topic::{self, MAX_GENERATION};
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE,
-    REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, is_tiered,
+    REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived,
+    is_tiered,
 };
 use crate::entry::Change;
 use crate::image::Image;
@@ -95,7 +96,7 @@ fn check_local_retention(
 
 /// Whether the overrides have keys of tiered storage, and differ in no others.
 pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
-    let is_other = |(key, _): &(&String, &String)| !key.starts_with("remote.");
+    let is_other = |(key, _): &(&String, &String)| !key.starts_with("remote.") && key.as_str() != derived::ENTRY;
     !old.iter().chain(new).all(|pair| is_other(&pair)) && old.iter().filter(is_other).eq(new.iter().filter(is_other))
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{
     CLEANUP_POLICY, COMPRESSION_LZ4_LEVEL, COMPRESSION_TYPE, CONDITIONAL_APPEND_ENABLE, Compression, ConfigError,
-    DELETE_RETENTION_MS, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS, list, topic_key,
+    DELETE_RETENTION_MS, INTERNAL_SEGMENT_BYTES, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO,
+    MIN_COMPACTION_LAG_MS, RETENTION_BYTES, derived, list, topic_key,
 };
 use crate::image::Image;
 use crate::membership::Feature;
@@ -18,8 +19,11 @@ const COMPACTION_KEYS: [&Key; 4] =
 
 type Overrides = BTreeMap<String, String>;
 
-/// Checks the whole configuration of the topic `name` and normalizes its values.
-pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<Overrides, ItemError> {
+/// Checks the whole configuration of the topic `name` and normalizes its values. Adds the derived values that its
+/// kinds need.
+pub(super) fn check(name: &str, mut overrides: Overrides, image: &Image) -> Result<Overrides, ItemError> {
+    let own = derived::own(&overrides);
+    overrides.remove(derived::ENTRY);
     let mut checked = Overrides::new();
     for (key, value) in overrides {
         let Some(row) = topic_key(&key) else {
@@ -39,6 +43,18 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
     check_conditional(name, &checked, image)?;
     check_validation(name, &checked, image)?;
     super::tiering::check(name, &checked, image)?;
+    // A broker of an earlier release would refuse each later change of a topic with a key or value unknown to it.
+    if image.membership().supports(Feature::DerivedSettings) {
+        let others = checked.keys().filter(|key| !own.contains_key(*key)).cloned().collect();
+        derived::mark(&mut checked, others);
+    } else if checked.contains_key(INTERNAL_SEGMENT_BYTES.name)
+        || RETENTION_BYTES.set_in(&checked).is_some_and(|bytes| bytes < -1)
+    {
+        return Err(invalid(&format!(
+            "{INTERNAL_SEGMENT_BYTES}, and {RETENTION_BYTES} below -1, need a finalized upgrade: run `millrace cluster \
+             finalize`."
+        )));
+    }
     Ok(checked)
 }
 

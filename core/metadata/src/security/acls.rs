@@ -1,13 +1,14 @@
 //! The ACLs of a cluster, sorted in two ways so that no decision has to scan them.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
 use millrace_types::Principal;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
 
-use super::host::{AddressRange, ip_address};
+use super::host::{AddressRange, canonical_host, ip_address};
 use super::sorted::Sorted;
 
 /// The resources to which an ACL applies. The name is in bytes, because the search for prefixes may cut a character.
@@ -16,7 +17,8 @@ pub(crate) type Pattern<'a> = (ResourceType, PatternType, &'a [u8]);
 /// A principal and a host as an ACL names them. Either can be a wildcard.
 pub(super) type Subject<'a> = (&'a str, &'a str);
 
-/// The ACLs of a cluster. Their hosts are spelled as by [`super::canonical_host`].
+/// The ACLs of a cluster. Their hosts are spelled as by [`super::stored_host`], and those of filters as by
+/// [`canonical_host`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Acls {
     by_resource: Sorted<Acl>,
@@ -24,6 +26,8 @@ pub struct Acls {
     by_principal: Sorted<Acl>,
     /// The hosts that are ranges, each with the number of its ACLs.
     ranges: Arc<BTreeMap<String, (AddressRange, usize)>>,
+    /// The hosts that are addresses in an unusual spelling, each with the number of its ACLs.
+    spellings: Sorted<(IpAddr, String, usize)>,
     text_bytes: usize,
 }
 
@@ -68,7 +72,17 @@ impl Acls {
 
     /// Returns the ACLs that `filter` selects.
     pub fn matching<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
-        self.candidates(filter).filter(|acl| filter.matches(acl))
+        self.candidates(filter).filter(|acl| Self::selects(filter, acl))
+    }
+
+    /// Whether `filter` selects `acl`. An address selects all its spellings, so that a revocation misses none.
+    pub(crate) fn selects(filter: &AclFilter, acl: &Acl) -> bool {
+        match filter.host.as_deref() {
+            Some(host) if host != acl.host && canonical_host(&acl.host) == host => {
+                filter.matches(&Acl { host: host.to_owned(), ..acl.clone() })
+            }
+            _ => filter.matches(acl),
+        }
     }
 
     /// Returns a superset of the ACLs that `filter` selects. It is small if the filter names a resource or a principal.
@@ -82,7 +96,10 @@ impl Acls {
                 let patterns =
                     PatternType::EVERY.iter().map(move |pattern_type| (kind, *pattern_type, name.as_bytes()));
                 match principal.as_deref().zip(host.as_deref()) {
-                    Some(named) => Box::new(patterns.flat_map(move |wanted| self.rules(wanted, named))),
+                    Some((principal, host)) => Box::new(patterns.flat_map(move |wanted| {
+                        let others = ip_address(host).into_iter().flat_map(move |address| self.spellings_of(address));
+                        std::iter::once(host).chain(others).flat_map(move |host| self.rules(wanted, (principal, host)))
+                    })),
                     None => Box::new(patterns.flat_map(of_pattern)),
                 }
             }
@@ -113,12 +130,29 @@ impl Acls {
         self.by_resource.range(move |acl| pattern(acl).cmp(&wanted).then_with(|| group_order(acl)))
     }
 
-    /// Returns the ranges of ACLs that contain the IP address `host`.
-    pub(super) fn ranges_of(&self, host: &str) -> Vec<&str> {
-        let Some(address) = Some(host).filter(|_| !self.ranges.is_empty()).and_then(ip_address) else {
+    /// Returns the other hosts of ACLs that match the IP address `host`: its ranges and its unusual spellings.
+    pub(super) fn aliases_of(&self, host: &str) -> Vec<&str> {
+        let Some(address) = Some(host).filter(|_| self.ranges.len() + self.spellings.len() > 0).and_then(ip_address)
+        else {
             return Vec::new();
         };
-        self.ranges.iter().filter(|(_, (range, _))| range.contains(address)).map(|(text, _)| text.as_str()).collect()
+        let ranges = self.ranges.iter().filter(|(_, (range, _))| range.contains(address));
+        ranges.map(|(text, _)| text.as_str()).chain(self.spellings_of(address)).collect()
+    }
+
+    fn spellings_of(&self, address: IpAddr) -> impl Iterator<Item = &str> {
+        self.spellings.range(move |known| known.0.cmp(&address)).map(|known| known.1.as_str())
+    }
+
+    fn count_spelling(&mut self, host: &str, change: isize) {
+        let Some(address) = ip_address(host).filter(|_| canonical_host(host) != host) else { return };
+        let probe = |known: &(IpAddr, String, usize)| (known.0, known.1.as_str()).cmp(&(address, host));
+        let count = self.spellings.get(probe).map_or(0_usize, |known| known.2).saturating_add_signed(change);
+        if count == 0 {
+            self.spellings.remove(probe);
+        } else {
+            self.spellings.put(Arc::new((address, host.to_owned(), count)), probe);
+        }
     }
 
     pub(super) fn has_pattern(&self, wanted: Pattern<'_>) -> bool {
@@ -176,6 +210,7 @@ impl Acls {
         self.by_principal.put(Arc::clone(&shared), |known| principal_order(known).cmp(&principal_order(acl)));
         if self.by_resource.put(shared, |known| resource_order(known).cmp(&resource_order(acl))) {
             self.text_bytes += Self::text_bytes_of(acl);
+            self.count_spelling(&acl.host, 1);
             if let Some(range) = AddressRange::parse(&acl.host) {
                 Arc::make_mut(&mut self.ranges).entry(acl.host.clone()).or_insert((range, 0)).1 += 1;
             }
@@ -186,6 +221,7 @@ impl Acls {
         self.by_principal.remove(|known| principal_order(known).cmp(&principal_order(acl)));
         if self.by_resource.remove(|known| resource_order(known).cmp(&resource_order(acl))) {
             self.text_bytes -= Self::text_bytes_of(acl);
+            self.count_spelling(&acl.host, -1);
             match self.ranges.get(&acl.host).copied() {
                 Some((_, 1)) => _ = Arc::make_mut(&mut self.ranges).remove(&acl.host),
                 Some((range, count)) => {

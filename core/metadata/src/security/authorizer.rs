@@ -82,7 +82,7 @@ impl Authorizer {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
-        let client = Client { principal, host: &host, ranges: acls.ranges_of(&host) };
+        let client = Client { principal, host: &host, aliases: acls.aliases_of(&host) };
         self.verdict(Findings::of(acls, acls.patterns(resource_type, name), &client, operation))
     }
 
@@ -101,7 +101,7 @@ impl Authorizer {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
-        let client = Client { principal, host: &host, ranges: acls.ranges_of(&host) };
+        let client = Client { principal, host: &host, aliases: acls.aliases_of(&host) };
         // Only wildcard ACLs apply to all names, so they alone decide about a name that no other ACL mentions.
         let wildcard = (resource_type, PatternType::Literal, WILDCARD.as_bytes());
         let wildcard = acls.has_pattern(wildcard).then_some(wildcard);
@@ -176,13 +176,13 @@ impl Findings {
 struct Client<'a> {
     principal: &'a Principal,
     host: &'a str,
-    /// The ranges of ACLs that contain `host`.
-    ranges: Vec<&'a str>,
+    /// The ranges and other spellings by which ACLs name `host`.
+    aliases: Vec<&'a str>,
 }
 
 impl Client<'_> {
     fn hosts(&self) -> impl Iterator<Item = &str> {
-        [self.host, WILDCARD].into_iter().chain(self.ranges.iter().copied())
+        [self.host, WILDCARD].into_iter().chain(self.aliases.iter().copied())
     }
 
     /// Whether the ACL of a group applies. A client with unknown groups may be in any, so every denial does.

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 use millrace_mutation::mutation;
+use millrace_types::quota::{EntityName, QuotaEntity};
+
+use crate::membership::{Feature, Membership};
 
 /// Parses an IP address. It may have brackets, an IPv6 zone, or the leading slash with which Java prints addresses.
 /// An IPv4 address that is mapped into IPv6 becomes that IPv4 address.
@@ -27,6 +30,24 @@ pub fn canonical_host(host: &str) -> Cow<'_, str> {
         return Cow::Borrowed(bare);
     }
     ip_address(host).map_or(Cow::Borrowed(host), |address| Cow::Owned(address.to_string()))
+}
+
+/// Returns `host` as an ACL or a quota stores it. An address keeps its spelling, since tools compare texts. But a
+/// broker of an earlier release would match no client with that, and so ignore a DENY.
+#[must_use]
+pub fn stored_host(membership: &Membership, host: &str) -> String {
+    let is_kept = membership.supports(Feature::DerivedSettings) && ip_address(host).is_some();
+    if is_kept { host.to_owned() } else { canonical_host(host).into_owned() }
+}
+
+/// Returns `entity` with the usual spelling of its address.
+#[must_use]
+pub fn canonical_entity(entity: &QuotaEntity) -> QuotaEntity {
+    let mut entity = entity.clone();
+    if let Some(EntityName::Named(ip)) = &mut entity.ip {
+        *ip = canonical_host(ip).into_owned();
+    }
+    entity
 }
 
 /// A range of IP addresses, such as `10.0.0.0/8`.

@@ -17,7 +17,7 @@ pub use self::authorizer::Authorizer;
 pub use self::change::{DecoySecret, SecurityChange};
 pub use self::command::{QuotaChange, SecurityCommand, SecurityResult, UserChange};
 pub use self::credential::{Credential, InitialUsers, UserCredential, check_user_name};
-pub use self::host::{AddressRange, canonical_host, ip_address};
+pub use self::host::{AddressRange, canonical_entity, canonical_host, ip_address, stored_host};
 pub use self::quotas::{Quota, Rate};
 pub use self::state::Security;
 pub use crate::config::access::{AuthorizerClass, super_users};

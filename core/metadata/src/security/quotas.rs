@@ -1,12 +1,14 @@
 //! The quotas of a cluster, and the order in which they apply to a client (security S15).
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::num::ParseFloatError;
 use std::sync::Arc;
 
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use serde::{Deserialize, Serialize};
 
+use super::host::ip_address;
 use super::sorted::Sorted;
 
 /// The value of a quota.
@@ -54,15 +56,24 @@ enum Part<'a> {
     Absent,
     Default,
     Named(&'a str),
+    Address(IpAddr),
+}
+
+impl Part<'_> {
+    /// All spellings of an address are one entity.
+    fn parsed(self) -> Self {
+        if let Self::Named(text) = self { ip_address(text).map_or(self, Self::Address) } else { self }
+    }
 }
 
 /// The user, the client id and the IP address of an entity.
 fn parts(entity: &QuotaEntity) -> [Part<'_>; 3] {
-    [&entity.user, &entity.client_id, &entity.ip].map(|name| match name {
+    let [user, client_id, ip] = [&entity.user, &entity.client_id, &entity.ip].map(|name| match name {
         None => Part::Absent,
         Some(EntityName::Default) => Part::Default,
         Some(EntityName::Named(name)) => Part::Named(name),
-    })
+    });
+    [user, client_id, ip.parsed()]
 }
 
 /// The entities that have at least one quota.
@@ -100,7 +111,7 @@ impl Quotas {
 
     pub(super) fn of_ip(&self, ip: &str) -> Option<f64> {
         let rate = |ip| self.rate(QuotaKey::ConnectionCreationRate, [Part::Absent, Part::Absent, ip]);
-        [Part::Named(ip), Part::Default].into_iter().find_map(rate).map(|(rate, _)| rate)
+        [Part::Named(ip).parsed(), Part::Default].into_iter().find_map(rate).map(|(rate, _)| rate)
     }
 
     fn rate(&self, key: QuotaKey, wanted: [Part<'_>; 3]) -> Option<(f64, &QuotaEntity)> {

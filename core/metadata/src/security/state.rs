@@ -9,7 +9,7 @@ use millrace_types::quota::{QuotaEntity, QuotaKey};
 use super::acls::Acls;
 use super::change::{DecoySecret, SecurityChange};
 use super::credential::{Credential, UserCredential};
-use super::host::canonical_host;
+use super::host::canonical_entity;
 use super::quotas::{Quota, Quotas};
 use super::sorted::Sorted;
 
@@ -89,7 +89,7 @@ impl Security {
     /// Returns the new connections per second that the address `ip` may open: its own quota, or else the default.
     #[must_use]
     pub fn ip_quota(&self, ip: &str) -> Option<f64> {
-        self.quotas.of_ip(&canonical_host(ip))
+        self.quotas.of_ip(ip)
     }
 
     /// Whether any entity has a quota.
@@ -134,7 +134,8 @@ impl Security {
     /// Whether the entity has quotas, and they belong to the link.
     #[must_use]
     pub fn is_copied_quota(&self, entity: &QuotaEntity) -> bool {
-        self.copied_quotas.get(|known| known.cmp(entity)).is_some()
+        let entity = canonical_entity(entity);
+        self.copied_quotas.get(|known| known.cmp(&entity)).is_some()
     }
 
     pub(crate) fn remove_marks(&mut self) {
@@ -170,7 +171,7 @@ impl Security {
             SecurityChange::SetQuotas(quotas) | SecurityChange::CopyQuotas(quotas) => {
                 for quota in quotas {
                     self.quotas.set(quota);
-                    mark(&mut self.copied_quotas, &quota.entity, is_copy && !quota.rates.is_empty());
+                    mark(&mut self.copied_quotas, &canonical_entity(&quota.entity), is_copy && !quota.rates.is_empty());
                 }
             }
         }

@@ -71,6 +71,11 @@ impl Topic {
         if self.adopted.is_some() { 0 } else { millrace_types::first_epoch(self.first_generation) }
     }
 
+    pub(crate) fn carried_producers(&self) -> Option<Arc<[millrace_types::ProducerId]>> {
+        let carried = &self.adopted.as_ref()?.carried;
+        (!carried.is_empty()).then(|| carried.iter().map(|one| one.producer).collect())
+    }
+
     pub(crate) fn origin(&self) -> Origin {
         match &self.adopted {
             None => Origin::Own,

@@ -106,6 +106,12 @@ impl Assignment {
         if moved.is_only_ordered() { moved.reordered() } else { moved }
     }
 
+    /// Whether a reassignment is in progress that changes more than the witness.
+    #[must_use]
+    pub fn moves_replicas(&self) -> bool {
+        self.reassignment.as_ref().is_some_and(|target| target.replicas != self.replicas || !target.leaving.is_empty())
+    }
+
     /// Whether the reassignment only reorders the replicas: the target has the same brokers in the same roles.
     fn is_only_ordered(&self) -> bool {
         let set = |ids: &[BrokerId]| ids.iter().copied().collect::<BTreeSet<_>>();

@@ -9,5 +9,6 @@ pub(crate) mod scope;
 pub(crate) mod security;
 pub(crate) mod sweep;
 pub(crate) mod topics;
+pub(crate) mod transactions;
 
-pub(crate) use self::propose::{fresh_image, propose, raise_epoch};
+pub(crate) use self::propose::{fresh_image, propose, propose_if_supported, raise_epoch};

@@ -60,7 +60,7 @@ pub(crate) async fn import(
     together(imports.map(|(group, import)| send(here, retry_budget, group, import))).await
 }
 
-pub(super) async fn send(
+pub(crate) async fn send(
     here: &dyn LocalCluster,
     retry_budget: RetryBudget<'_>,
     group: &str,

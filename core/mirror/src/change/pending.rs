@@ -25,6 +25,8 @@ pub(crate) struct Pending {
     pub(crate) groups: Arc<[Group]>,
     /// Whether the read had no errors.
     pub(crate) is_complete: bool,
+    /// The mirrors under whose names the source had no topic after the read, or one that was never written.
+    pub(crate) unwritten: BTreeSet<TopicId>,
     /// The source's ends after the read, which the last stable offsets here have to reach.
     goals: TargetOffsets,
     /// The transactions that each look since the read has found in the middle of their commit.
@@ -44,7 +46,8 @@ impl Pending {
         errors.extend(queues::follow(source, here, &cluster, &names(&mirrors), &groups).await.errors);
         let (groups, is_complete) = (groups.into(), unread.is_empty());
         errors.extend(unread);
-        Ok(Self { image, read_at, groups, is_complete, goals: TargetOffsets::default(), committing: None, later: None })
+        let (unwritten, goals) = (BTreeSet::new(), TargetOffsets::default());
+        Ok(Self { image, read_at, groups, is_complete, unwritten, goals, committing: None, later: None })
     }
 
     /// Reads the source's ends, and returns them. It lists the partitions only now, since the source may have added one
@@ -63,6 +66,11 @@ impl Pending {
             (self.later, self.committing) = (committing.is_empty().then(TargetOffsets::default), Some(committing));
         }
         let ends = source::ends(source, &cluster, &names(&mirrors), End::High).await;
+        let is_unwritten = |name: &str| {
+            let count = cluster.topics.get(name).map_or(0, |theirs| theirs.leaders.len());
+            (0..).take(count).all(|index| ends.of(name, index) == Ok(0))
+        };
+        self.unwritten = mirrors.iter().filter(|topic| is_unwritten(&topic.name)).map(|topic| topic.id).collect();
         let of_topic = |topic: &Arc<Topic>| {
             let count = cluster.origin_of(topic).map_or(0, |theirs| theirs.leaders.len());
             let end = |index| ends.of(&topic.name, index).map_err(|error| errors.push(error)).ok();

@@ -23,6 +23,12 @@ pub(crate) async fn propose(here: &dyn LocalCluster, command: AdoptionCommand) -
     }
 }
 
+/// Like [`propose`], but does nothing while the cluster lacks the command's feature.
+pub(crate) async fn propose_if_supported(here: &dyn LocalCluster, command: AdoptionCommand) -> Result<()> {
+    let is_supported = command.extra_feature().is_none_or(|feature| here.image().membership().supports(feature));
+    if is_supported { propose(here, command).await } else { Ok(()) }
+}
+
 /// Returns metadata with all findings and promotions so far. A command without changes is a read barrier (rule M9).
 pub(crate) async fn fresh_image(here: &dyn LocalCluster) -> Result<Arc<Image>> {
     propose(here, AdoptionCommand::Level(Vec::new())).await.map(|()| here.image())

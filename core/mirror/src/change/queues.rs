@@ -15,7 +15,7 @@ use crate::source::{self, Cluster, Config, Group};
 
 type Values = BTreeMap<String, String>;
 
-/// What the share groups lack here.
+/// The reasons why share groups here differ from those of the source.
 #[derive(Default)]
 pub(crate) struct Followed {
     /// The reasons why queues lack settings.

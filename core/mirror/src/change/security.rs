@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
-use millrace_metadata::security::{Quota, canonical_host};
+use millrace_metadata::security::{Quota, canonical_entity, stored_host};
 use millrace_metadata::{Image, Topic, is_internal};
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::quota::EntityName;
@@ -65,11 +65,11 @@ pub(crate) fn followed_acls(scope: &Scope) -> impl Fn(&Acl) -> bool {
 /// Adds the source's new ACLs, and removes the copies of those that it has deleted.
 pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn LocalCluster, before: &Scope) -> Result<()> {
     let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(()) };
-    let spell = |acl: Acl| Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
-    let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
     // A fence may have been raised or lifted, and a topic promoted, during the read or unknown to this broker.
     fresh_image(here).await?;
     let after = Scope::of_link(here)?;
+    let spell = |acl: Acl| Acl { host: stored_host(after.image.membership(), &acl.host), ..acl };
+    let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
     for acl in before.image.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
         theirs.remove(&acl);
     }
@@ -119,16 +119,12 @@ pub(crate) fn has_acl<'a>(acls: impl Iterator<Item = &'a Acl>, kind: ResourceTyp
 /// Sets the source's quotas, and removes the copies of those that it has deleted.
 pub(crate) async fn follow_quotas(source: &dyn Brokers, here: &dyn LocalCluster, scope: &Scope) -> Result<()> {
     let Some(mut quotas) = source::quotas(source).await? else { return Ok(()) };
-    for quota in &mut quotas {
-        if let Some(EntityName::Named(ip)) = &mut quota.entity.ip {
-            *ip = canonical_host(ip).into_owned();
-        }
-    }
-    let entities: BTreeSet<_> = quotas.iter().map(|quota| quota.entity.clone()).collect();
-    let removed = scope.image.security().copied_quotas().filter(|quota| !entities.contains(&quota.entity));
+    let entities: BTreeSet<_> = quotas.iter().map(|quota| canonical_entity(&quota.entity)).collect();
+    let removed =
+        scope.image.security().copied_quotas().filter(|quota| !entities.contains(&canonical_entity(&quota.entity)));
     quotas.extend(removed.map(|quota| Quota { entity: quota.entity.clone(), rates: [].into() }));
     let differs = |image: &Image, quota: &Quota| {
-        image.security().quotas_of(&quota.entity) != Some(quota).filter(|quota| !quota.rates.is_empty())
+        image.security().quotas_of(&quota.entity).map_or(!quota.rates.is_empty(), |ours| ours.rates != quota.rates)
     };
     quotas.retain(|quota| differs(&scope.image, quota));
     let ours = scope.image.security();

@@ -68,7 +68,8 @@ pub(crate) async fn read(
         for (&name, config) in names.iter().zip(source::configs(source, cluster, names).await?) {
             let Some(topic) = cluster.topics.get(name) else { continue };
             let Ok(config) = config.map_err(|error| wanted.errors.push(error)) else { continue };
-            let carried = carrier.carry(name, topic.replicas, &config.values);
+            let mut carried = carrier.carry(name, topic.replicas, &config.values);
+            carrier.keep_sources(&mut carried, &config.own);
             let value = |key: &str| config.values.get(key).map_or("", String::as_str);
             wanted.old_formats.extend(config.has_old_format().then(|| name.to_owned()));
             // The releases that know this key serve a link all records.

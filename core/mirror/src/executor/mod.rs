@@ -1,5 +1,6 @@
 //! The rounds in which one broker brings everything but the records here (rules E8 to E10, E13).
 
+mod fences;
 mod findings;
 mod offsets;
 mod rounds;

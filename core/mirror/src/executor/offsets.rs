@@ -5,12 +5,13 @@
 //! the records for every earlier import too. A topic without a mirror counts as being in its first copy.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
-use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::adoption::{AdoptionCommand, Stop};
 use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::{Timestamp, TopicId, TopicPartition};
@@ -37,6 +38,8 @@ pub(super) struct Importer<'a> {
     findings: &'a RefCell<Findings>,
     /// The ends of the topics that are in their first copy.
     first: TargetOffsets,
+    /// The mirrors that have stopped, or whose new copy after a stop is not over.
+    broken: BTreeSet<Arc<str>>,
     /// No newer offsets are read while these wait.
     waiting: Option<Pending>,
     /// The groups of the last import that had no error, with the time of their read.
@@ -58,6 +61,7 @@ impl<'a> Importer<'a> {
             timing,
             findings,
             first: TargetOffsets::default(),
+            broken: BTreeSet::new(),
             waiting: None,
             imported: None,
             noted: None,
@@ -144,8 +148,21 @@ impl<'a> Importer<'a> {
             errors.extend(propose(self.here, note).await.err());
         }
         let is_late = self.here.now().instant.since(waiting.read_at.instant) > self.timing.round / 2;
-        self.findings.borrow_mut().offsets_wait_for = holder.clone().filter(|_| is_late);
-        let Some(waiting) = self.waiting.take_if(|_| holder.is_none()) else { return };
+        let broken = mirrors
+            .iter()
+            .filter(|topic| !waiting.unwritten.contains(&topic.id))
+            .filter(|topic| misses_output(topic, &reports) || (!is_copied(topic) && self.broken.contains(&topic.name)));
+        let broken: BTreeSet<Arc<str>> = broken.map(|topic| Arc::clone(&topic.name)).collect();
+        for topic in broken.difference(&self.broken) {
+            tracing::warn!(%topic, "a stopped mirror holds back the offsets of all groups");
+        }
+        self.broken = broken;
+        let broken = self.broken.first().map(ToString::to_string);
+        self.findings.borrow_mut().offsets_wait_for = broken.or_else(|| holder.clone().filter(|_| is_late));
+        // Offsets behind a broken mirror are dropped, so that the next read follows the settings of queues.
+        let Some(waiting) = self.waiting.take_if(|_| holder.is_none()).filter(|_| self.broken.is_empty()) else {
+            return;
+        };
         let results = waiting.import(self.here, self.timing, &reports).await;
         if waiting.is_complete && results.iter().all(Result::is_ok) {
             self.imported = Some((Arc::clone(&waiting.groups), waiting.read_at.wall));
@@ -164,6 +181,14 @@ impl<'a> Importer<'a> {
     fn holds_back(&self, topic: &Topic, reports: &Reports) -> bool {
         is_copied(topic) || self.first.behind(topic, reports, |at, _, end| self.first.is_reached(at, end)).is_none()
     }
+}
+
+/// Whether a partition has stopped while applications can still write to it at the source.
+#[mutation(ImportPastStop => false)]
+fn misses_output(topic: &Topic, reports: &Reports) -> bool {
+    let stop = |index| reports.get(&TopicPartition::new(topic.id, index))?.stop;
+    topic.adopted.as_ref().is_some_and(|adopted| !adopted.stopped.is_empty())
+        || (0..topic.partition_count()).filter_map(stop).any(|stop| stop != Stop::Gone)
 }
 
 fn is_copied(topic: &Topic) -> bool {

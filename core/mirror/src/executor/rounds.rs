@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use futures_util::future::{LocalBoxFuture, join3};
 use millrace_ask::Brokers;
 
+use super::fences::FenceGuard;
 use super::findings::Findings;
 use super::offsets::Importer;
 use super::stray::Watch;
@@ -26,6 +27,7 @@ pub fn run<'a>(
     Box::pin(async move {
         let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
         let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
+        let mut fences = FenceGuard::default();
         join3(
             rounds.repeat(0, async |errors| follow(source, here, timing, &rounds.findings, errors).await),
             rounds.repeat(1, async |errors| importer.round(errors).await),
@@ -33,6 +35,7 @@ pub fn run<'a>(
                 let result = watch.round(source, here, errors).await;
                 errors.extend(watch.note(here).await.err());
                 rounds.findings.borrow_mut().stray = watch.found();
+                errors.extend(fences.round(source, here, timing).await);
                 result
             }),
         )

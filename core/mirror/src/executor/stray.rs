@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_ask::{Brokers, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
-use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::adoption::{AdoptionCommand, Returned};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, ItemError, Topic};
 use millrace_protocol::legacy::upgrade;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::findings::Stray;
-use crate::change::propose;
 use crate::change::scope::names;
+use crate::change::{fresh_image, propose};
 use crate::error::{Error, Result};
 use crate::fetcher::batches::{first, is_sources_own};
 use crate::host::LocalCluster;
@@ -46,7 +46,9 @@ impl Watch {
         let image = here.image();
         let stays = |at: &TopicPartition| image.topic_by_id(at.topic).is_some_and(|topic| is_watched(&image, topic));
         self.cuts.retain(|at, _| stays(at));
-        self.found.retain(|at, _| stays(at));
+        self.found.retain(|at, (stray, _)| {
+            stays(at) && image.topic_by_id(at.topic).is_some_and(|topic| !is_waived(topic, at.partition, stray.to))
+        });
         let topics = watched(&image);
         for (at, stray) in topics.iter().flat_map(|topic| Stray::noted(topic)) {
             self.found.entry(at).or_insert((stray, false));
@@ -71,6 +73,7 @@ impl Watch {
                     let text = || format!("{}-{index} has no leader here, so its cut is unknown", topic.name);
                     let cut =
                         self.cuts.get_mut(&at).ok_or_else(|| ItemError::new(ErrorCode::LeaderNotAvailable, text()))?;
+                    *cut = (*cut).max(return_note(topic, index).map_or(0, |note| note.source_end));
                     while *cut < to
                         && !self.found.contains_key(&at)
                         && pass(source, origin.leader(index), topic, index, cut).await?
@@ -78,9 +81,7 @@ impl Watch {
                     Ok::<_, Error>(*cut..to)
                 };
                 let Ok(offsets) = offsets.await.map_err(|error| errors.push(error)) else { continue };
-                // A return may have begun during the reads.
-                let image = here.image();
-                if !offsets.is_empty() && image.topic_by_id(topic.id).is_some_and(|new| is_watched(&image, new)) {
+                if !offsets.is_empty() && is_unchanged(here, topic, index).await? {
                     self.add(
                         at,
                         Stray { topic: topic.name.to_string(), partition: index, from: offsets.start, to: offsets.end },
@@ -117,7 +118,23 @@ impl Watch {
     }
 }
 
-/// Moves `next` past some batches that the source has written by itself. Returns false at another one.
+fn return_note(topic: &Topic, partition: i32) -> Option<Returned> {
+    topic.adopted.as_ref()?.returned.get(&partition).copied()
+}
+
+/// Whether a return has gone on behind the stray writes below `end`.
+fn is_waived(topic: &Topic, partition: i32, end: Offset) -> bool {
+    return_note(topic, partition).is_some_and(|note| end <= note.source_end)
+}
+
+/// Whether no return has begun, advanced or ended since the metadata of `old`. Its records would look stray.
+async fn is_unchanged(here: &dyn LocalCluster, old: &Topic, partition: i32) -> Result<bool> {
+    let note = return_note(old, partition);
+    let image = if note.is_some() { fresh_image(here).await? } else { here.image() };
+    Ok(image.topic_by_id(old.id).is_some_and(|new| is_watched(&image, new) && return_note(new, partition) == note))
+}
+
+/// Moves `next` past some batches that the source itself or a return has written. Returns false at another one.
 async fn pass(
     source: &dyn Brokers,
     leader: Option<Leader>,
@@ -139,7 +156,8 @@ async fn pass(
     };
     while let Some(header) = first(&rest, *next).unwrap_or_default() {
         let batch = rest.split_to(header.size());
-        if header.last_offset() >= *next && !is_sources_own(topic, &header, &batch) {
+        let is_returned = return_note(topic, partition).is_some_and(|note| note.producer == Some(header.producer_id));
+        if header.last_offset() >= *next && !is_returned && !is_sources_own(topic, &header, &batch) {
             return Ok(false);
         }
         *next = (*next).max(header.last_offset() + 1);
@@ -155,8 +173,8 @@ fn watched(image: &Image) -> Vec<Arc<Topic>> {
 impl Stray {
     /// The stray writes that the metadata hold for `topic`.
     pub fn noted(topic: &Topic) -> impl Iterator<Item = (TopicPartition, Self)> {
-        let noted =
-            topic.adopted.iter().filter(|adopted| adopted.returned.is_empty()).flat_map(|adopted| &adopted.stray);
+        let noted = topic.adopted.iter().filter(|adopted| !adopted.has_gone_back()).flat_map(|adopted| &adopted.stray);
+        let noted = noted.filter(move |(partition, offsets)| !is_waived(topic, **partition, offsets.end));
         noted.map(|(&partition, offsets)| {
             let stray = Self { topic: topic.name.to_string(), partition, from: offsets.start, to: offsets.end };
             (TopicPartition::new(topic.id, partition), stray)
@@ -164,8 +182,8 @@ impl Stray {
     }
 }
 
-/// Once a topic is on its way back, writes at the source are intended (rule E15).
+/// Once a topic has gone back, writes at the source are intended (rule E15).
 fn is_watched(image: &Image, topic: &Topic) -> bool {
-    let stays = topic.adopted.as_ref().is_some_and(|adopted| adopted.returned.is_empty());
+    let stays = topic.adopted.as_ref().is_some_and(|adopted| !adopted.has_gone_back());
     stays && !topic.is_mirror() && image.link_of(topic).is_some()
 }

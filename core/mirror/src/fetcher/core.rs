@@ -20,7 +20,7 @@ use super::partition::{Partition, Uncommitted};
 use super::routes::Routes;
 use super::session::{NextRequest, Session};
 use super::space::Disks;
-use super::{Effect, Event, Key, TICK};
+use super::{Effect, Event, Key, TICK, deletions};
 use crate::report::Report;
 
 /// No fetch is sent while this much waits for its commit.
@@ -151,6 +151,7 @@ impl MirrorFetcher {
             let stop = adopted.stopped.get(&number).copied().or_else(|| following?.stop(self.now));
             let is_behind = |one: &&Partition| one.progress.source_end > Some(view.log.log_end());
             let pause = following.filter(is_behind).and_then(|one| one.lack_of_space.clone());
+            let open = view.log.open_transactions().into_iter().filter(|_| topic.is_mirror());
             Some(Report {
                 partition: view.partition,
                 epoch,
@@ -159,6 +160,7 @@ impl MirrorFetcher {
                 end: view.log.high_watermark(),
                 cut: view.cut(),
                 aborted: view.aborted_at_cut(),
+                open: open.map(|one| (one.producer.id, one.producer.epoch, one.first_offset)).collect(),
                 source_end: progress.and_then(|progress| progress.source_end),
                 equal_in: following.filter(|one| one.epoch == epoch).and_then(Partition::equal_in),
                 level_at: progress.map_or(0, |progress| progress.level_at).max(adopted.level_at),
@@ -197,6 +199,7 @@ impl MirrorFetcher {
             let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
             self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
             partition.notes_gaps = image.membership().supports(Feature::MirrorGaps);
+            partition.delete_delay = deletions::delay(&image, topic);
             self.partitions.insert(key, partition);
         }
         for (key, mut partition) in former {
@@ -211,6 +214,15 @@ impl MirrorFetcher {
         for (key, partition) in &mut self.partitions {
             let lack = partition.follows().then(|| disks.lack(&partition.topic, key.1)).flatten();
             partition.set_lack_of_space(now, lack);
+            if partition.has_overdue_deletion(now) {
+                self.sessions.change(key, partition, |partition| partition.pause(now));
+            }
+            if let Some(before) = partition.released_start(now) {
+                // The log start shows the outcome, so the token is not kept.
+                self.last_token += 1;
+                let deletion = PartitionOp::DeleteRecords { before, deadline: now.after(deletions::RETRY) };
+                out.push(Effect::Copy(self.last_token, partition.view.partition, deletion));
+            }
             gaps.extend(partition.unnoted_gap().map(|gap| (partition.view.partition, gap)));
             if jobs.len() < MAX_WARM_JOBS && partition.may_begin(now) {
                 self.last_token += 1;

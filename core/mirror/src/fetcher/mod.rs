@@ -7,11 +7,13 @@
 //! | `routes.rs` | the leaders at the source |
 //! | `session.rs` | the requests to one broker of the source |
 //! | `batches.rs` | the checks of fetched bytes |
+//! | `deletions.rs` | the delay of the source's log start |
 //! | `space.rs` | the pause at the reserve of a disk |
 //! | `progress.rs` | the lag and the rates |
 
 pub(crate) mod batches;
 mod core;
+mod deletions;
 mod event;
 mod partition;
 mod progress;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use millrace_metadata::Topic;
-use millrace_metadata::adoption::Stop;
+use millrace_metadata::adoption::{Promotion, Stop};
 use millrace_mutation::mutation;
 use millrace_protocol::legacy::upgrade;
 use millrace_replica::{PartitionView, SourceBatches};
@@ -15,6 +15,7 @@ use millrace_storage::{ReadError, WarmJob};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::batches;
+use super::deletions::Deletions;
 use super::progress::Progress;
 use super::routes::{NoRoute, Route};
 use super::session::{Ask, NextRequest};
@@ -70,6 +71,9 @@ pub(super) struct Partition {
     pub(super) gap: Option<Range<Offset>>,
     /// Whether the metadata can hold a gap.
     pub(super) notes_gaps: bool,
+    /// The time for which records outlast their deletion at the source.
+    pub(super) delete_delay: Duration,
+    deletions: Deletions,
     /// The reason why no records may be copied (rule E16).
     pub(super) lack_of_space: Option<String>,
     /// The time of the last fetch in which the source has confirmed our position.
@@ -112,6 +116,8 @@ impl Partition {
             final_stop: None,
             gap: None,
             notes_gaps: false,
+            delete_delay: Duration::ZERO,
+            deletions: Deletions::default(),
             lack_of_space: None,
             confirmed_at: None,
             standing_stop: None,
@@ -269,6 +275,7 @@ impl Partition {
         if is_paused {
             (self.ask, self.not_before, self.confirmed_at) = (None, now.instant.after(PAUSED), Some(sent_at));
         }
+        let start = self.delayed_start(now.instant, at, start, run.compacted_at.is_some());
         if run.upto == at && start <= self.start {
             if at == data.high_watermark {
                 self.succeeded();
@@ -286,6 +293,32 @@ impl Partition {
             source_start: start,
             deadline,
         }))
+    }
+
+    /// Returns our log start for a copy `at` our end. Old records must go with the source's if the copy skips offsets
+    /// that may have held their tombstones or markers. A log without records has nothing to keep.
+    fn delayed_start(&mut self, now: Instant, at: Offset, start: Offset, has_holes: bool) -> Offset {
+        let may_be_open = self.uncommitted.copies > 0 || self.view.log.has_open_transactions();
+        // An earlier leader may have passed a gap without moving the log start.
+        let gaps = self.topic.adopted.as_ref().and_then(|adopted| adopted.gaps.get(&self.view.partition.partition));
+        let skips = start > at || has_holes || gaps.into_iter().flatten().any(|gap| gap.end > self.start);
+        let is_unsafe = if self.topic.settings.compact { skips } else { start > at && may_be_open };
+        let is_due = is_unsafe || at <= self.start || self.lack_of_space.is_some();
+        self.deletions.follow(now, start, if is_due { Duration::ZERO } else { self.delete_delay })
+    }
+
+    /// Returns the log start that is due after the cut of a checked promotion. A stopped mirror keeps its records.
+    pub(super) fn released_start(&mut self, now: Instant) -> Option<Offset> {
+        if self.topic.adopted.as_ref()?.promotion != Some(Promotion::Checked) || self.stop(now).is_some() {
+            return None;
+        }
+        self.deletions.release(now, self.view.log.log_start()..self.view.cut()?)
+    }
+
+    /// Whether a deletion needs a new attempt, since the responses of a fetch session leave out an idle partition.
+    pub(super) fn has_overdue_deletion(&self, now: Instant) -> bool {
+        let is_overdue = |at: Instant| self.lack_of_space.is_some() || now.since(at) > BACKOFF;
+        self.is_confirmed && self.deletions.next_at().is_some_and(is_overdue)
     }
 
     /// Whether the source's log `start` lies beyond our end, and the metadata have yet to say so. The offsets below the
@@ -447,7 +480,7 @@ impl Partition {
     }
 
     /// Ends the attempt.
-    fn pause(&mut self, now: Instant) {
+    pub(super) fn pause(&mut self, now: Instant) {
         self.not_before = now.after(BACKOFF * (1 << self.failures));
         (self.ask, self.unchecked, self.is_confirmed, self.failures) = (None, None, false, (self.failures + 1).min(3));
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, Met
 use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataResponse, RequestKind, ResponseKind};
 use millrace_ask::text;
 use millrace_cluster::Directory;
-use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic, Reading, Stop};
+use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic, Promotion, Reading, Stop};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
 use millrace_metadata::{Broker, BrokerRole, Change, Command, Entry, Image, LocalState, TopicIds, apply, plan};
@@ -166,7 +166,11 @@ impl World {
     }
 
     fn unstarted() -> Self {
-        let (id, directory) = (BrokerId(1), mirrored("compact"));
+        Self::of(mirrored("compact"))
+    }
+
+    fn of(directory: Arc<Directory>) -> Self {
+        let id = BrokerId(1);
         let (partition, now) = (TopicPartition::new(directory.image().topic("t").unwrap().id, 0), Now::default());
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
         let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
@@ -194,6 +198,7 @@ impl World {
                         self.events.push_back(Event::Answered(token, Box::new(Ok(self.source.answer(&request)))));
                     }
                     Effect::Copy(token, _, PartitionOp::Copy(copy)) => self.copy(token, &copy),
+                    Effect::Copy(_, _, PartitionOp::DeleteRecords { before, .. }) => self.start = before,
                     Effect::Copy(..) => unreachable!(),
                     Effect::Propose(command) => decide(&self.directory, command),
                     Effect::Warm(job) => job.run(),
@@ -427,4 +432,56 @@ fn the_tests_notice_their_mutations() {
         (Mutation::IgnoreStaleGap, a_gap_stops_only_a_mirror_that_was_behind_for_long),
     ];
     assert_noticed("the follower's tests", &scenarios);
+}
+
+#[test]
+fn records_outlast_their_deletion_at_the_source_unless_a_gap_may_hide_tombstones() {
+    for (policy, start, kept_from) in
+        [("delete", 4, 0), ("delete", 9, 0), ("compact,delete", 4, 0), ("compact,delete", 9, 9)]
+    {
+        let config = BrokerConfig::new([("adopt.delete.delay.ms", "10000")]).unwrap();
+        let mut world = World::of(mirrored_with(policy, config));
+        world.source.batches = vec![batch(0, "old"), batch(2, "old")];
+        world.run();
+        (world.source.start, world.source.batches) = (start, Vec::new());
+        for expected in [kept_from, start] {
+            assert_eq!((world.end_and_stop(), world.start), ((start, None), expected), "{policy}");
+        }
+    }
+}
+
+#[test]
+fn only_a_checked_promotion_ends_the_delay_of_deletions() {
+    for (kind, cut, start) in [(Promotion::Checked, 4, 3), (Promotion::Checked, 2, 2), (Promotion::Forced, 4, 0)] {
+        let mut world = World::of(mirrored("delete"));
+        world.source.batches = vec![batch(0, "old"), batch(2, "old")];
+        world.run();
+        world.source.start = 3;
+        let at = world.run().partition;
+        decide(&world.directory, Command::Adoption(AdoptionCommand::Promote(vec![at.topic], kind)));
+        world.directory.partition(&at).unwrap().set_cut(Some(cut));
+        world.run();
+        assert_eq!(world.start, start, "{kind:?}");
+    }
+}
+
+#[test]
+fn a_new_leader_keeps_no_keys_from_before_a_gap() {
+    let mut world = World::of(mirrored("compact,delete"));
+    world.source.batches = vec![batch(0, "old")];
+    world.run();
+    (world.source.start, world.source.batches) = (8, vec![batch(8, "new")]);
+    world.run();
+    world.restart();
+    world.start = 0;
+    assert_eq!((world.end_and_stop(), world.start), ((10, None), 8));
+}
+
+#[test]
+fn an_untimely_deletion_is_noticed() {
+    let scenarios: [(_, fn()); 2] = [
+        (Mutation::DeleteWithSource, records_outlast_their_deletion_at_the_source_unless_a_gap_may_hide_tombstones),
+        (Mutation::PromoteDeletedRecords, only_a_checked_promotion_ends_the_delay_of_deletions),
+    ];
+    assert_noticed("an_untimely_deletion_is_noticed", &scenarios);
 }

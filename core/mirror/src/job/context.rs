@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use millrace_ask::Brokers;
+use millrace_metadata::adoption::Carried;
 use millrace_metadata::{Image, Topic};
 use millrace_types::{Offset, TopicPartition};
 
@@ -103,6 +104,12 @@ impl<'a> Partition<'a> {
             .iter()
             .flat_map(|&topic| (0..topic.partition_count()).map(move |number| Self { topic, number }))
             .collect()
+    }
+
+    /// The carried transactions that have records below the cut (rule E17).
+    pub(super) fn carried(self) -> impl Iterator<Item = &'a Carried> {
+        let all = self.topic.adopted.iter().flat_map(|adopted| &adopted.carried);
+        all.filter(move |one| one.partition == self.number && !one.offsets.is_empty())
     }
 
     pub(super) fn id(self) -> TopicPartition {

@@ -5,27 +5,31 @@ use std::sync::Arc;
 
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
+use millrace_metadata::adoption::AdoptionCommand;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
-use super::fence;
+use super::carry::{Carry, Standstill, name_open};
 use super::order::PromotionOrder;
 use crate::change::offsets::import;
-use crate::change::raise_epoch;
 use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
+use crate::change::transactions::start_coordinators;
+use crate::change::{propose_if_supported, raise_epoch};
 use crate::error::{Error, Result};
+use crate::fence;
 use crate::host::LocalCluster;
 use crate::readiness::{CheckResults, Condition, Step, access, queues, records, setup, within};
 use crate::source;
 use crate::timing::Timing;
 
-/// Checks the topics of `order`, and imports their offsets again. Returns the mirrors, and the unmet conditions.
+/// Checks the topics of `order`, and imports their offsets and the transactional ids. Returns the mirrors, what their
+/// order carries, and the unmet conditions.
 pub(super) async fn check<'a>(
     source: &'a dyn Brokers,
     here: &'a dyn LocalCluster,
     timing: Timing,
     order: PromotionOrder<'a>,
-) -> (Vec<Arc<Topic>>, CheckResults<'a>) {
+) -> (Vec<Arc<Topic>>, Option<Carry>, CheckResults<'a>) {
     let (start, limit, checks) =
         (here.now().instant, timing.still + timing.retry_budget, CheckResults::new(Step::Promote, order.waived));
     let mut check = Check {
@@ -36,6 +40,7 @@ pub(super) async fn check<'a>(
         mirrors: Vec::new(),
         ends: BTreeMap::new(),
         still_since: start,
+        carry: None,
         records: checks.fresh(),
         others: checks.fresh(),
         fence: checks,
@@ -47,16 +52,17 @@ pub(super) async fn check<'a>(
         within(here, 2 * reads, check.run()).await
     };
     let outcome = outcome.await;
-    let mut all = check.records;
-    all.merge(check.others);
+    // A message shows only the first cases, and ids tell more than partitions.
+    let mut all = check.others;
+    all.merge(check.records);
     all.merge(check.fence);
     // No waiver stands in for a check that has not come to its end.
     match outcome {
-        Ok(true) => return (check.mirrors, all),
+        Ok(true) => return (check.mirrors, check.carry, all),
         Ok(false) => {}
         Err(error) => all.fail(Condition::Source, [error]),
     }
-    (Vec::new(), all)
+    (Vec::new(), None, all)
 }
 
 struct Check<'a> {
@@ -70,6 +76,8 @@ struct Check<'a> {
     ends: BTreeMap<TopicPartition, (Offset, Option<Instant>)>,
     /// All ends are known since this time, none has moved, and no transaction was open.
     still_since: Instant,
+    /// The result of the last import of transactional ids.
+    carry: Option<Carry>,
     records: CheckResults<'a>,
     others: CheckResults<'a>,
     fence: CheckResults<'a>,
@@ -164,23 +172,24 @@ impl Check<'_> {
     async fn look_at_others(&mut self, is_last: bool) -> bool {
         let mut checks = self.others.fresh();
         let result = self.compare_others(is_last, &mut checks).await;
-        checks.ok(Condition::Source, result);
+        self.carry = checks.ok(Condition::Source, result).flatten();
         self.others = checks;
         self.others.holds()
     }
 
-    async fn compare_others(&self, is_last: bool, checks: &mut CheckResults<'_>) -> Result<()> {
+    async fn compare_others(&self, is_last: bool, checks: &mut CheckResults<'_>) -> Result<Option<Carry>> {
         let (source, here, names) = (self.source, self.here, names(&self.mirrors));
         if is_last {
             // Older offsets may still wait in the executor, and would replace the last import if they had its epoch.
             let level_at = (!self.records.has(Condition::Behind) && !self.records.has(Condition::Stopped))
                 .then(|| here.now().wall);
             checks.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
+            checks.ok(Condition::Offsets, propose_if_supported(here, AdoptionCommand::RaiseImportFloor).await);
         }
         let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
         let wanted = setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, checks).await?;
         queues::schemas(&scope, &cluster, &wanted.topics, checks);
-        // The offsets in an open transaction end with it, and the promotion aborts it.
+        // The offsets in an open transaction end with it, and the promotion does not carry such a one.
         let (groups, unread) = if is_last && !checks.is_waived(Condition::OpenTransactions) {
             source::groups(source, &cluster, &names).await
         } else {
@@ -211,6 +220,30 @@ impl Check<'_> {
                 checks.add(Condition::MovedGroups, kept);
             }
         }
-        Ok(())
+        Ok(self.look_at_transactions(is_last, scope.image.epoch(), &cluster, checks).await)
+    }
+
+    async fn look_at_transactions(
+        &self,
+        is_last: bool,
+        read: u64,
+        cluster: &source::Cluster,
+        checks: &mut CheckResults<'_>,
+    ) -> Option<Carry> {
+        let Self { source, here, timing, .. } = *self;
+        if is_last {
+            let mirrors = self.mirrors.iter().map(|topic| (&*topic.name, &**topic)).collect();
+            let ends = self.ends.iter().map(|(at, (end, _))| (*at, *end)).collect();
+            let standstill = Standstill { source, here, timing, cluster, mirrors, ends, reports: here.reports().await };
+            return standstill.carry(read, checks).await;
+        }
+        if self.records.has(Condition::OpenTransactions) {
+            name_open(source, cluster, &names(&self.mirrors), checks).await;
+        }
+        if cluster.topics.contains_key(millrace_metadata::TRANSACTION_STATE) {
+            // They elect their leaders while the source stands still. The import reports a failure.
+            drop(start_coordinators(here).await);
+        }
+        None
     }
 }

@@ -16,6 +16,7 @@ use crate::change::security::{fence_acl, fence_of};
 use crate::change::{fresh_image, propose};
 use crate::error::{Error, Result};
 use crate::executor::{Stray, Watch};
+use crate::fence::is_unfenced;
 use crate::host::LocalCluster;
 use crate::readiness::records::span;
 use crate::readiness::{CheckResults, Condition, FailedCondition, Step, within};
@@ -45,7 +46,7 @@ pub fn end<'a>(
                 within(here, 4 * timing.retry_budget, look_at_topics(source, here, keep_mirrors, &mut checks)).await;
             checks.ok(Condition::Source, result.and_then(|result| result));
         }
-        let fenced = topics.iter().filter(|topic| fence_of(topic).next().is_some());
+        let fenced = topics.iter().filter(|topic| fence_of(topic).next().is_some() || is_unfenced(topic));
         checks.add(Condition::LeftBehind, fenced.map(|topic| format!("the fence around {} at the source", topic.name)));
         let unmet = checks.conclude()?;
         propose(here, AdoptionCommand::End { keep_mirrors }).await?;

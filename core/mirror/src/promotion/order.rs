@@ -9,12 +9,13 @@ use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Offset, ProducerId, TopicPartition};
 
+use super::carry::Carry;
 use super::check::check;
 use super::end::look_for_strays;
-use super::fence::{Claim, lift_fence, raise};
 use crate::change::propose;
 use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
+use crate::fence::{Claim, lift_fence, raise};
 use crate::host::LocalCluster;
 use crate::readiness::{CheckResults, Condition, FailedCondition, Step, records, within};
 use crate::report::Reports;
@@ -30,6 +31,8 @@ pub struct Promoted {
     pub partitions: Vec<Cut>,
     /// The conditions that were waived, skipped, or only noted.
     pub unmet: Vec<FailedCondition>,
+    /// The topics whose losses an earlier command has named.
+    pub reviewed: BTreeSet<String>,
 }
 
 /// The operator's wish for a checked promotion.
@@ -54,7 +57,7 @@ pub struct Cut {
     pub cut: Offset,
     /// The last known end of the source.
     pub source_end: Option<Offset>,
-    /// The transactions that were open at the cut, each with its first offset.
+    /// The transactions that were aborted at the cut, each with its first offset.
     pub aborted: Vec<(ProducerId, Offset)>,
 }
 
@@ -88,7 +91,9 @@ pub fn promote<'a>(
             }
             unmet.extend(outcome?);
         }
-        Ok(Promoted { partitions: cuts(here, timing, order.topics).await?, unmet })
+        let partitions = cuts(here, timing, order.topics).await?;
+        unmet.extend(overtaken(&here.image(), &partitions));
+        Ok(Promoted { partitions, unmet, reviewed: reviewed(&select(&image, order.topics)?) })
     })
 }
 
@@ -118,7 +123,7 @@ async fn check_and_order(
     timing: Timing,
     order: PromotionOrder<'_>,
 ) -> Result<Vec<FailedCondition>> {
-    let (checked, checks) = check(source, here, timing, order).await;
+    let (checked, carry, checks) = check(source, here, timing, order).await;
     let mut conditions = match checks.conclude() {
         Ok(mut unmet) if !checked.is_empty() => {
             let is_blind = checks.has(Condition::Source);
@@ -132,8 +137,8 @@ async fn check_and_order(
             let (forced, whole): (Vec<_>, Vec<_>) =
                 checked.into_iter().partition(|topic| is_blind || has_stopped(topic));
             let submitted = async {
-                submit(here, &whole, Promotion::Checked).await?;
-                submit(here, &forced, Promotion::Forced).await
+                submit_carrying(here, &whole, Promotion::Checked, carry.as_ref()).await?;
+                submit_carrying(here, &forced, Promotion::Forced, carry.as_ref()).await
             };
             // A command that fails may still take effect, so the fence stays.
             return match submitted.await {
@@ -171,8 +176,18 @@ pub fn force<'a>(
         checks.forget(Condition::Gaps);
         records::known(&select(&here.image(), topics)?, &Reports::new(), &mut checks);
         checks.merge(old_offsets(here, &image, &mirrors));
-        Ok(Promoted { partitions, unmet: checks.unmet() })
+        Ok(Promoted { partitions, unmet: checks.unmet(), reviewed: reviewed(&select(&image, topics)?) })
     })
+}
+
+/// The promoted ones of `topics`. A command without a mirror may repeat a forced promotion whose answer was lost.
+fn reviewed(topics: &[Arc<Topic>]) -> BTreeSet<String> {
+    let has_mirror = topics.iter().any(|topic| topic.is_mirror());
+    let earlier = topics.iter().filter(|topic| {
+        let promotion = topic.adopted.as_ref().and_then(|adopted| adopted.promotion);
+        promotion.is_some_and(|kind| has_mirror || kind == Promotion::Checked)
+    });
+    earlier.map(|topic| topic.name.to_string()).collect()
 }
 
 /// Names the offsets that groups may lack if `mirrors` are promoted without a last import.
@@ -210,6 +225,31 @@ async fn submit(here: &dyn LocalCluster, topics: &[Arc<Topic>], kind: Promotion)
         return Ok(());
     }
     propose(here, AdoptionCommand::Promote(topics.iter().map(|topic| topic.id).collect(), kind)).await
+}
+
+async fn submit_carrying(
+    here: &dyn LocalCluster,
+    topics: &[Arc<Topic>],
+    kind: Promotion,
+    carry: Option<&Carry>,
+) -> Result<()> {
+    let Some(carry) = carry.filter(|_| !topics.is_empty()) else { return submit(here, topics, kind).await };
+    let topics = topics.iter().map(|topic| (topic.id, carry.open.get(&topic.id).cloned().unwrap_or_default()));
+    propose(here, AdoptionCommand::Carry { topics: topics.collect(), kind, read: carry.read }).await
+}
+
+/// Names the carried transactions whose partitions have copied more after the check, such as the marker of a timeout.
+fn overtaken(image: &Image, cuts: &[Cut]) -> Vec<FailedCondition> {
+    let mut checks = CheckResults::new(Step::Force, &[]);
+    for Cut { topic, partition, cut, .. } in cuts {
+        let adopted = image.topic(topic).and_then(|topic| topic.adopted.as_ref());
+        let carried = adopted.into_iter().flat_map(|adopted| &adopted.carried);
+        for one in carried.filter(|one| one.partition == *partition && one.offsets.end != *cut) {
+            let case = format!("producer {} in {topic}-{partition} (the source may have ended it)", one.producer);
+            checks.add(Condition::LostTransactions, [case]);
+        }
+    }
+    checks.unmet()
 }
 
 async fn cuts(here: &dyn LocalCluster, timing: Timing, names: Option<&[String]>) -> Result<Vec<Cut>> {

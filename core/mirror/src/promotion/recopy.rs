@@ -1,5 +1,7 @@
 //! Replaces a topic by a new mirror, after naming the records that would be lost (rules E8, E15).
 
+use std::ops::Range;
+
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
@@ -83,7 +85,12 @@ async fn dropped(
     for partition in 0..topic.partition_count() {
         let (start, end) = our_bounds(partition)?;
         let kept = match forks.next() {
-            Some(fork) => their_bounds(partition).map(|(from, to)| from.max(start)..to.min(fork).min(end))?,
+            Some(fork) => {
+                let (from, to) = their_bounds(partition)?;
+                let common =
+                    with_returned(topic, theirs, partition, fork, from..to).unwrap_or_else(|| from..to.min(fork));
+                common.start.max(start)..common.end.min(end)
+            }
             None => start..start,
         };
         let ranges = if kept.is_empty() { vec![(start, end)] } else { vec![(start, kept.start), (kept.end, end)] };
@@ -94,6 +101,22 @@ async fn dropped(
         }));
     }
     Ok(dropped)
+}
+
+/// Our offsets whose records are in the source's `log`, if that ends with or behind the records of a return.
+///
+/// Markers and aborted records have stayed here, so a returned record can have a lower offset at the source.
+fn with_returned(
+    topic: &Topic,
+    theirs: &Cluster,
+    partition: i32,
+    cut: Offset,
+    log: Range<Offset>,
+) -> Option<Range<Offset>> {
+    let adopted = topic.adopted.as_ref().filter(|adopted| adopted.source_cluster == theirs.id)?;
+    let note = adopted.returned.get(&partition).filter(|note| note.source_end <= log.end)?;
+    let shift = if log.start > cut { (note.upto - note.source_end).max(0) } else { 0 };
+    Some(log.start + shift..note.upto)
 }
 
 /// For each partition of the source, the offset from which its records are known to differ from ours. The list is empty

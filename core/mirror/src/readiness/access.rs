@@ -9,6 +9,7 @@ use millrace_metadata::config::{
     ALLOW_EVERYONE_IF_NO_ACL_FOUND, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, SASL_ENABLED_MECHANISMS,
     SSL_CLIENT_AUTH, SUPER_USERS,
 };
+use millrace_metadata::security::check_user_name;
 use millrace_types::acl::{ANY_USER, Acl, Permission, ResourceType};
 
 use super::checks::CheckResults;
@@ -17,6 +18,7 @@ use super::limits;
 use super::setup::of_cluster;
 use crate::change::scope::Scope;
 use crate::change::security::{fence_of, followed_acls, has_acl, missing_users};
+use crate::error::Error;
 use crate::source::{self, Cluster, Config, Group};
 
 /// The source's settings for logins and permissions.
@@ -42,7 +44,13 @@ pub(crate) async fn look(
     let config = checks.ok(Condition::Limits, source::broker_config(source, cluster).await);
     let acls = of_cluster(checks, Condition::Source, source::acls(source, Target::Any).await);
     let missing_users = of_cluster(checks, Condition::Source, missing_users(source, image).await).unwrap_or_default();
-    checks.add(Condition::Logins, missing_users.iter().cloned());
+    for name in &missing_users {
+        let refusal = |why: String| Error::refused(format!("user {name:.300} needs another name: {why}"));
+        match check_user_name(name) {
+            Ok(()) => checks.add(Condition::Logins, [name.clone()]),
+            Err(error) => checks.fail(Condition::Logins, [refusal(error.message)]),
+        }
+    }
     checks.add(Condition::Limits, config.iter().flat_map(|config| limits::differences(config, image)));
     checks.add(Condition::Mechanisms, config.iter().flat_map(mechanisms));
 

@@ -25,6 +25,8 @@ pub enum Condition {
     Written,
     /// No transaction is open.
     OpenTransactions,
+    /// Each open transaction and transactional id can be carried.
+    LostTransactions,
     /// All records have arrived.
     Behind,
     /// The copy fits.
@@ -69,17 +71,21 @@ pub enum Condition {
     MovedGroups,
     /// The step leaves no fence or topic behind.
     LeftBehind,
+    /// Each committed transaction has arrived in all its partitions.
+    TornTransactions,
 }
 
 /// Each condition with its name, the fault if it is unmet, and the remedy.
 #[rustfmt::skip]
-const TABLE: [(Condition, &str, &str, &str); 25] = [
+const TABLE: [(Condition, &str, &str, &str); 27] = [
     (Condition::Source, "source", "the source cannot be read",
         "Restore the connection, the login or the permission"),
     (Condition::Written, "written", "producers still write",
         "Stop them. At the source, --fence stops all but super users"),
     (Condition::OpenTransactions, "open-transactions", "a transaction is open",
-        "Let it end. One that stays open hangs: abort it with kafka-transactions.sh"),
+        "Let it end, or have a promotion carry it with this waiver, so that its producer ends it here"),
+    (Condition::LostTransactions, "lost-transactions", "transactions or their ids cannot be carried",
+        "Remove the cause. Otherwise they are aborted, and a producer that has checkpointed one loses its records"),
     (Condition::Behind, "behind", "records of the source have not arrived, or were not compared",
         "Wait for the copy, which `millrace adopt status` shows"),
     (Condition::Space, "space", "the disks here may lack room for the copy",
@@ -90,7 +96,7 @@ const TABLE: [(Condition, &str, &str, &str); 25] = [
         "Nothing brings them back, and a group that had not read them skips them"),
     (Condition::Names, "names", "topics are not mirrored, since their names exist here",
         "Run `millrace adopt recopy TOPIC`, or promote by name"),
-    (Condition::Settings, "settings", "topics, settings, ACLs or quotas have not arrived",
+    (Condition::Settings, "settings", "topics, settings, ACLs or quotas have not arrived, or are refused here",
         "Remove the cause"),
     (Condition::Values, "values", "Millrace refuses values that decide which records a topic takes or keeps",
         "Change them at the source"),
@@ -124,6 +130,8 @@ const TABLE: [(Condition, &str, &str, &str); 25] = [
         "After a mere trial, delete the group here"),
     (Condition::LeftBehind, "left-behind", "these stay as they are",
         "Remove or carry them by hand, if they matter"),
+    (Condition::TornTransactions, "torn-transactions", "the last transactions of producers may be committed in only some partitions",
+        "Check the last output of their applications. The broker's log has all these producers"),
 ];
 
 impl Condition {
@@ -171,8 +179,8 @@ impl Condition {
 
     /// Whether the condition can come to hold without the operator.
     pub(crate) const fn may_pass(self) -> bool {
-        use Condition::{Behind, Offsets, OpenTransactions, Settings, Source, Written};
-        matches!(self, Source | Written | OpenTransactions | Behind | Settings | Offsets)
+        use Condition::{Behind, LostTransactions, Offsets, OpenTransactions, Settings, Source, Written};
+        matches!(self, Source | Written | OpenTransactions | LostTransactions | Behind | Settings | Offsets)
     }
 }
 

@@ -8,8 +8,8 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
 use millrace_metadata::config::{
-    LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, LOG_RETENTION_BYTES,
-    MESSAGE_TIMESTAMP_AFTER_MAX_MS, MESSAGE_TIMESTAMP_BEFORE_MAX_MS, RETENTION_BYTES,
+    DEAD_LETTER_USER, LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, LOG_RETENTION_BYTES,
+    MESSAGE_TIMESTAMP_AFTER_MAX_MS, MESSAGE_TIMESTAMP_BEFORE_MAX_MS, RETENTION_BYTES, SHARE_TOPICS, derived,
 };
 use millrace_types::acl::Operation;
 
@@ -21,6 +21,8 @@ const API: &str = "DescribeConfigs";
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 pub(crate) const GROUP: i8 = 32;
+/// The source of a value that is set on the topic.
+const TOPIC_CONFIG: i8 = 1;
 /// The source of a value that is set on the group.
 const GROUP_CONFIG: i8 = 8;
 /// The source of a value that is set neither on the topic nor on the broker.
@@ -33,6 +35,8 @@ pub struct Config {
     pub values: BTreeMap<String, String>,
     /// The keys that an operator has set, on the topic or on the broker.
     pub set: BTreeSet<String>,
+    /// The keys that are set on the topic itself.
+    pub own: BTreeSet<String>,
 }
 
 /// Reads the configuration of each of `topics`, in their order, with one request.
@@ -54,9 +58,14 @@ pub(crate) async fn group_configs(brokers: &dyn Brokers, cluster: &Cluster, grou
         match describe(brokers, cluster, GROUP, ids).await {
             Ok(mut rows) => {
                 for row in rows.values_mut() {
-                    row.configs.retain(|key| key.config_source == GROUP_CONFIG);
+                    // The brokers set the user of the dead letters and the topics, and describe them as defaults.
+                    row.configs.retain(|key| {
+                        let has_value = key.value.as_deref().is_some_and(|value| !value.is_empty());
+                        key.config_source == GROUP_CONFIG
+                            || ([DEAD_LETTER_USER.name, SHARE_TOPICS.name].contains(&key.name.as_str()) && has_value)
+                    });
                 }
-                all.extend(ids.iter().map(|id| read(id, rows.remove(*id))));
+                all.extend(ids.iter().map(|id| read(id, rows.remove(*id)).map(mark_topics)));
             }
             Err(error) => {
                 all.resize(groups.len(), Err(error));
@@ -81,12 +90,21 @@ async fn describe(
     Ok(response.results.into_iter().map(|row| (row.resource_name.to_string(), row)).collect())
 }
 
+/// Keeps the topics of a queue derived, if they are so at the source.
+fn mark_topics(mut config: Config) -> Config {
+    if !config.set.contains(SHARE_TOPICS.name) {
+        derived::mark(&mut config.values, [SHARE_TOPICS.name.to_owned()].into());
+    }
+    config
+}
+
 fn read(name: &str, row: Option<DescribeConfigsResult>) -> Result<Config> {
     let row = row.ok_or_else(|| Error::malformed(API, "a resource is missing"))?;
     check(API, row.error_code, Operation::DescribeConfigs, name)?;
     let set = row.configs.iter().filter(|key| key.config_source != DEFAULT_CONFIG).map(|key| key.name.to_string());
     let values = row.configs.iter().filter_map(|key| Some((key.name.to_string(), key.value.as_ref()?.to_string())));
-    let mut config = Config { values: values.collect(), set: set.collect() };
+    let own = row.configs.iter().filter(|key| key.config_source == TOPIC_CONFIG).map(|key| key.name.to_string());
+    let mut config = Config { values: values.collect(), set: set.collect(), own: own.collect() };
     config.modernize();
     Ok(config)
 }

@@ -11,14 +11,13 @@ use kafka_protocol::messages::{
     OffsetFetchResponse, TopicName,
 };
 use millrace_ask::{Brokers, deliveries, text, together};
-use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
 use super::request::{ITEMS_PER_REQUEST, ask, check};
-use super::topics::{Cluster, Leader, known_to};
+use super::topics::{Cluster, confirm_coordinators, coordinators, known_to};
 use crate::error::{Error, Result};
 
 /// A consumer group of either protocol, or a share group.
@@ -112,7 +111,7 @@ macro_rules! rows {
 impl Reader<'_> {
     async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
         let (mut groups, mut errors) = (Vec::new(), Vec::new());
-        let before = self.coordinators(Target::Any).await;
+        let before = coordinators(self.brokers, Target::Any, CONSUMER_OFFSETS).await;
         // A coordinator may have been down when `cluster` was read.
         let coordinators = before.iter().flatten().filter_map(|leader| leader.broker);
         let asked: BTreeSet<i32> = cluster.brokers.iter().copied().chain(coordinators).collect();
@@ -121,7 +120,7 @@ impl Reader<'_> {
             groups.extend(listed);
             errors.extend(failed);
         }
-        errors.extend(async { self.confirm(&before?).await }.await.err());
+        errors.extend(async { confirm_coordinators(self.brokers, CONSUMER_OFFSETS, &before?).await }.await.err());
         // A deposed coordinator may still answer, with old offsets.
         let mut ids = BTreeSet::new();
         let twice: BTreeSet<String> =
@@ -130,29 +129,6 @@ impl Reader<'_> {
         let moving = |id: &String| check("ListGroups", ErrorCode::NotCoordinator.code(), Operation::Describe, id).err();
         errors.extend(twice.iter().filter_map(moving));
         (groups, errors)
-    }
-
-    /// The leaders of the offsets topic, as `broker` knows them. There are none if the user may not describe it.
-    async fn coordinators(&self, broker: Target) -> Result<Vec<Leader>> {
-        let mut known = known_to(self.brokers, broker, &[CONSUMER_OFFSETS]).await?;
-        Ok(known.topics.remove(CONSUMER_OFFSETS).map(|topic| topic.leaders).unwrap_or_default())
-    }
-
-    /// Checks that the coordinators from `before` the lists still lead. No broker lists the groups of one that is
-    /// offline or has resigned, and none reports an error.
-    async fn confirm(&self, before: &[Leader]) -> Result<()> {
-        let asked: BTreeSet<i32> = before.iter().filter_map(|leader| leader.broker).collect();
-        let views = together(asked.iter().map(|broker| self.coordinators(Target::Broker(*broker)))).await;
-        let own = asked.into_iter().zip(views).map(|(broker, view)| Ok((broker, view?)));
-        let own: BTreeMap<_, _> = own.collect::<Result<_>>()?;
-        for ((at, leader), partition) in before.iter().enumerate().zip(0..) {
-            if leader.broker.and_then(|broker| own.get(&broker)?.get(at)) != Some(leader) {
-                return Err(
-                    ClientError::NoLeader { topic: CONSUMER_OFFSETS.into(), partition, replicas: [].into() }.into()
-                );
-            }
-        }
-        Ok(())
     }
 
     async fn of_broker(&self, coordinator: i32) -> Result<(Vec<Group>, Vec<Error>)> {
@@ -277,7 +253,7 @@ mod tests {
     use crate::source::cluster_without_topics;
     use crate::tests::kafka;
 
-    type Answer = std::result::Result<ResponseKind, ClientError>;
+    type Answer = std::result::Result<ResponseKind, millrace_client::ClientError>;
 
     /// A cluster whose coordinator has resigned, as only its own broker knows.
     struct Resigned(kafka::Cluster);

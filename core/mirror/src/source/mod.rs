@@ -1,5 +1,6 @@
-//! Typed reads of a cluster, in batches. Nothing here retries a request.
+//! Typed requests to a cluster, in batches. Nothing here retries one.
 
+mod abort;
 mod configs;
 mod ends;
 mod groups;
@@ -7,8 +8,10 @@ mod members;
 mod request;
 mod security;
 mod topics;
+mod transaction_log;
 mod transactions;
 
+pub(crate) use self::abort::abort;
 pub use self::configs::{Config, broker_config, configs};
 pub(crate) use self::configs::{GROUP, group_configs};
 pub use self::ends::{End, Ends, ends, epoch_ends};
@@ -20,4 +23,6 @@ pub use self::security::{acls, create_acls, delete_acls, quotas, users};
 pub use self::topics::{
     Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, may_describe, sizes,
 };
+pub(crate) use self::transaction_log::logged_ids;
 pub use self::transactions::committing;
+pub(crate) use self::transactions::{Ids, described_ids, hidden_ids};

@@ -1,6 +1,6 @@
 //! The brokers and topics of a cluster, and the sizes of the topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -117,6 +117,27 @@ pub(super) async fn known_to(brokers: &dyn Brokers, broker: Target, topics: &[&s
     let rows = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(text(name).into())));
     let request = MetadataRequest::default().with_topics(Some(rows.collect())).with_allow_auto_topic_creation(false);
     read(brokers, broker, request).await
+}
+
+/// The leaders of an internal `topic`, as `broker` knows them. There are none if the user may not describe it.
+pub(super) async fn coordinators(brokers: &dyn Brokers, broker: Target, topic: &str) -> Result<Vec<Leader>> {
+    let mut known = known_to(brokers, broker, &[topic]).await?;
+    Ok(known.topics.remove(topic).map(|topic| topic.leaders).unwrap_or_default())
+}
+
+/// Checks that the coordinators from `before` a list still lead. No broker lists the groups or ids of one that is
+/// offline or has resigned, and none reports an error.
+pub(super) async fn confirm_coordinators(brokers: &dyn Brokers, topic: &str, before: &[Leader]) -> Result<()> {
+    let asked: BTreeSet<i32> = before.iter().filter_map(|leader| leader.broker).collect();
+    let views = together(asked.iter().map(|broker| coordinators(brokers, Target::Broker(*broker), topic))).await;
+    let own = asked.into_iter().zip(views).map(|(broker, view)| Ok((broker, view?)));
+    let own: BTreeMap<_, _> = own.collect::<Result<_>>()?;
+    for ((at, leader), partition) in before.iter().enumerate().zip(0..) {
+        if leader.broker.and_then(|broker| own.get(&broker)?.get(at)) != Some(leader) {
+            return Err(ClientError::NoLeader { topic: topic.into(), partition, replicas: [].into() }.into());
+        }
+    }
+    Ok(())
 }
 
 /// Whether the user may describe the topic `name`, which need not exist.

@@ -2,8 +2,11 @@
 
 mod executor;
 pub(crate) mod kafka;
+mod plan;
 mod promotion;
 mod queues;
 mod readiness;
+mod standby;
 mod sweep;
+mod transactions;
 mod world;

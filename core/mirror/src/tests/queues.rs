@@ -80,6 +80,8 @@ fn hidden_settings_stop_a_promotion_only_if_the_source_has_dead_letters() {
         world.kafka.borrow_mut().configure(&keys);
         let source = Source(&world, Cell::new(None));
         world.run_with(&source, async {
+            let unmet = crate::plan::plan(&source, &world, ".*".into()).await.unwrap().unmet;
+            assert_eq!(unmet.iter().any(|one| one.condition.name() == "queues"), is_refused);
             let error = promote(&source, &world, Timing::default(), PromotionOrder::default()).await.err();
             assert_eq!(error.map(|error| error.to_string().contains("[queues]")), is_refused.then_some(true));
         });

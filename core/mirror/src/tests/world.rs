@@ -34,6 +34,7 @@ pub(super) struct World {
     pub(super) findings: RefCell<Findings>,
     /// Whether the source refuses the positions of the mirrors.
     pub(super) is_unconfirmed: Cell<bool>,
+    pub(super) is_returning: Cell<bool>,
     image: RefCell<Arc<Image>>,
     ids: RefCell<TopicIds>,
     now: Cell<Now>,
@@ -56,6 +57,7 @@ impl World {
             import_answer: RefCell::new(RoutedAnswer::Data(ImportResult::default().encode())),
             findings: RefCell::default(),
             is_unconfirmed: Cell::default(),
+            is_returning: Cell::default(),
             image: RefCell::new(mirrored_with("delete", BrokerConfig::new(config.iter().copied()).unwrap()).image()),
             ids: RefCell::new(TopicIds::new(2)),
             now: Cell::default(),
@@ -136,6 +138,9 @@ impl LocalCluster for World {
             let held = self.imported.get().filter(|_| coordinator == 0).map(held);
             return Box::pin(std::future::ready(RoutedAnswer::Data(HeldImports::encode(held.as_slice()))));
         }
+        if let RoutedCall::ImportTransactions(_, body) = &call {
+            return Box::pin(std::future::ready(super::transactions::coordinate(body)));
+        }
         let RoutedCall::Import { body, .. } = call else { panic!("{call:?}") };
         let import = Import::decode(&body).unwrap();
         if import.offsets.values().any(|(offset, _)| *offset < 0) {
@@ -144,6 +149,10 @@ impl LocalCluster for World {
             self.imported.set(import.offsets.values().next().map(|(offset, _)| (import.epoch, *offset)));
         }
         Box::pin(std::future::ready(self.import_answer.borrow().clone()))
+    }
+
+    fn is_returning(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(std::future::ready(self.is_returning.get()))
     }
 
     fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
@@ -162,6 +171,7 @@ impl LocalCluster for World {
                 end,
                 cut: (!topic.is_mirror()).then_some(end),
                 aborted: Vec::new(),
+                open: Vec::from_iter((stable < end).then_some((7, 0, stable))),
                 source_end: None,
                 equal_in: Some(0).filter(|_| !self.is_unconfirmed.get()),
                 level_at: self.now().wall,

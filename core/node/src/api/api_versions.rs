@@ -24,6 +24,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         if !is_software(name) || !is_software(version) {
             return cx.reply(&response(ErrorCode::InvalidRequest, Vec::new()));
         }
+        cx.connection.is_own_library = name == "millrace-client";
         let (connection, client_id) = (cx.connection.id.0, cx.client_id);
         tracing::debug!(connection, client_id, software = name, version, "client reported its software");
     }

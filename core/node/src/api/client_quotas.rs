@@ -54,6 +54,8 @@ enum EntityFilter {
     /// The entity has this type, with any name or as the default.
     Present,
     Exactly(EntityName),
+    /// An IP address in its usual spelling, which selects the others too.
+    Address(String),
 }
 
 fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -68,6 +70,9 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             None => name.is_none() || !is_strict,
             Some(EntityFilter::Present) => name.is_some(),
             Some(EntityFilter::Exactly(wanted)) => name == Some(wanted),
+            Some(EntityFilter::Address(wanted)) => {
+                matches!(name, Some(EntityName::Named(ip)) if canonical_host(ip) == wanted.as_str())
+            }
         })
     };
     let size = cx.directory.image().security().quota_count();
@@ -88,9 +93,7 @@ fn read_filter(components: &[ComponentData]) -> Outcome<[Option<EntityFilter>; 3
             return Err(ItemError::new(code, format!("Unsupported entity type {kind:.MAX_QUOTED$}")));
         };
         let wanted = match (component.match_type, component._match.as_deref()) {
-            (EXACT, Some(ip)) if kind == "ip" => {
-                EntityFilter::Exactly(EntityName::Named(canonical_host(ip).into_owned()))
-            }
+            (EXACT, Some(ip)) if kind == "ip" => EntityFilter::Address(canonical_host(ip).into_owned()),
             (EXACT, Some(name)) => EntityFilter::Exactly(EntityName::Named(name.to_owned())),
             (DEFAULT, None) => EntityFilter::Exactly(EntityName::Default),
             (SPECIFIED, None) => EntityFilter::Present,

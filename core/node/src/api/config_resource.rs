@@ -1,7 +1,7 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER};
+use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, derived};
 use millrace_metadata::{
     CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
 };
@@ -60,6 +60,9 @@ pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome
 
 /// Prepares `change` for the metadata core, and adds the room that it needs to `reserved`.
 pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut Reserved) -> Outcome<ResourceChange> {
+    if let Some(key) = named_keys(&change.operation).into_iter().find(|key| key.as_str() == derived::ENTRY) {
+        return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {key}")));
+    }
     let change = sign_dead_letters(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
         // The image is read under the lock, so the count never goes back to an earlier one.
@@ -69,13 +72,17 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
     Ok(change)
 }
 
+fn named_keys(operation: &ConfigOperation) -> Vec<&String> {
+    match operation {
+        ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
+        ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
+    }
+}
+
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
 fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
-    let keys: Vec<&String> = match &change.operation {
-        ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
-        ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
-    };
+    let keys = named_keys(&change.operation);
     let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == DEAD_LETTER_USER.name);
     let is_of_dead_letters =
         matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(DEAD_LETTER_KEYS));

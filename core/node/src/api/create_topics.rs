@@ -5,7 +5,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::describe_topic;
+use millrace_metadata::config::{derived, describe_topic};
 use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Image, ItemError, NewTopic, Outcome};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
@@ -65,6 +65,8 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
             .configs
             .iter()
             .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
+            // No client may hide settings. The metadata core refuses a key without a value.
+            .map(|(key, value)| if key == derived::ENTRY { (key, None) } else { (key, value) })
             .collect(),
     }
 }

@@ -11,7 +11,7 @@ use millrace_types::acl::Operation;
 
 use super::access::Resource;
 use super::reports::{self, OperationReport};
-use super::{Api, Context, Resume, Step, Waiting, authorized, lookup};
+use super::{Api, Context, Resume, Step, Waiting, authorized, lookup, referral};
 use crate::call::Answer;
 use crate::command::{COMMAND_TAG, ClientCommand, MAX_COMMAND, ServiceCall};
 use crate::wire::{self, WireError};
@@ -43,9 +43,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let image = cx.image();
     let listener = &cx.connection.origin.listener;
     let silent = lookup::silent(cx.directory, &image);
+    let unlisted = if referral::manages_brokers(cx) { Vec::new() } else { referral::unlisted(cx, &image) };
     let broker = |broker: &millrace_metadata::Broker| {
         let is_fenced = silent.contains(&broker.id);
-        if is_fenced && !request.include_fenced_brokers {
+        if unlisted.contains(&broker.id) || (is_fenced && !request.include_fenced_brokers) {
             return None;
         }
         let endpoint = broker.endpoint(listener)?;
@@ -63,7 +64,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut response = DescribeClusterResponse::default()
         .with_error_message(None)
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
-        .with_controller_id(BrokerId(super::referral::controller(cx).0))
+        .with_controller_id(BrokerId(referral::shown_controller(cx).0))
         .with_brokers(image.brokers().values().filter_map(broker).collect())
         .with_cluster_authorized_operations(operations);
     if with_reports {

@@ -42,6 +42,11 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
     if referral::sends_away(cx, &body, read)? {
         return Ok(Step::Close("other brokers may know the leaders that this one lacks"));
     }
+    hold(cx, body, read, handle)
+}
+
+/// Like [`after`], for a request that no other broker can answer.
+pub(super) fn hold(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle) -> Result<Step, WireError> {
     if !cx.directory.leaderless().is_any(cx.now.instant) {
         return handle(cx, body);
     }

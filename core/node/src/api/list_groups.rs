@@ -1,5 +1,7 @@
 //! `ListGroups` (key 16): lists the groups of all coordinators on this broker.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ApiKey, GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -10,13 +12,23 @@ use millrace_types::acl::Operation;
 
 use super::access::Resource;
 use super::groups::{self, Answered, string};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, elections, listing};
+use crate::call::Call;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `ListGroups`.
 pub(super) const API: Api = Api { key: ApiKey::ListGroups, min: 0, advertised_min: 0, max: 5, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    elections::hold(
+        cx,
+        body,
+        |cx, _| Ok(listing::leaders(cx, cx.image().topic(CONSUMER_OFFSETS).map(|topic| &**topic))),
+        list,
+    )
+}
+
+fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListGroupsRequest = wire::decode(body, cx.version)?;
     let states: Vec<String> = request.states_filter.iter().map(|state| state.to_string()).collect();
     let image = cx.image();
@@ -25,15 +37,17 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
     let types: Vec<GroupType> =
         [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter().filter(is_asked).collect();
-    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty());
-    let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
-    let calls = here.map(|partition| (partition.partition, GroupRequest::List { states: states.clone() })).collect();
+    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty()).map(|topic| &**topic);
+    let call = |partition| Call::Group(partition, GroupRequest::List { states: states.clone() });
     let (rights, sees_all) = (cx.rights(), cx.allows(Operation::Describe, Resource::Cluster));
     let is_shown = move |group: &millrace_coordinator::ListedGroup| {
         types.contains(&group.group_type)
             && (sees_all || rights.allows(Operation::Describe, Resource::Group(&group.group)))
     };
-    groups::gather(cx, calls, move |version, answers| finish(version, answers, is_shown))
+    // Many monitors give up at the first error.
+    listing::ask(cx, topic, Duration::ZERO, call, move |version, answers| {
+        finish(version, answers.into_iter().map(groups::read).collect(), is_shown)
+    })
 }
 
 fn finish(
@@ -47,9 +61,6 @@ fn finish(
         match answer {
             Ok(GroupResponse::List(listed)) => groups.extend(listed.into_iter().filter(&is_shown)),
             Ok(_) => error = ErrorCode::UnknownServerError,
-            // Not a failure: another broker coordinates these groups now, and clients send `ListGroups` to every
-            // broker.
-            Err(ErrorCode::NotCoordinator) => {}
             Err(failure) => error = failure,
         }
     }

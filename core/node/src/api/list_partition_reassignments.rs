@@ -19,7 +19,7 @@ use crate::wire::{self, WireError};
 pub(super) const API: Api = Api { key: ApiKey::ListPartitionReassignments, min: 0, advertised_min: 0, max: 0, handle };
 
 /// Lists the ongoing reassignments. As in Kafka, requested partitions that are unknown or not being reassigned are
-/// silently omitted.
+/// silently omitted. So are moves of witnesses, since tools refuse to begin beside a reassignment that is not theirs.
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListPartitionReassignmentsRequest = wire::decode(body, cx.version)?;
     if let Err(error) = cx.require(Operation::Describe, Resource::Cluster) {
@@ -42,7 +42,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// Returns the reassignments of a topic that are in progress, among the requested partitions; `None` if there are none.
 fn in_progress(topic: &Topic, is_wanted: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
     let ids = |brokers: &[millrace_types::BrokerId]| brokers.iter().map(|id| BrokerId(id.0)).collect();
-    let moving = (0..).zip(&topic.partitions).filter(|(number, one)| one.reassignment.is_some() && is_wanted(*number));
+    let moving = (0..).zip(&topic.partitions).filter(|(number, one)| one.moves_replicas() && is_wanted(*number));
     let partitions: Vec<_> = moving
         .map(|(number, assignment)| {
             OngoingPartitionReassignment::default()

@@ -14,7 +14,8 @@ use millrace_types::acl::Operation;
 use super::access::{Permissions, Resource};
 use super::groups::{distinct, string};
 use super::transaction_call::{self, Answered};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, elections, listing};
+use crate::call::Call;
 use crate::wire::{self, WireError};
 
 /// The API `ListTransactions`.
@@ -24,7 +25,14 @@ pub(super) const API: Api = Api { key: ApiKey::ListTransactions, min: 0, adverti
 /// enough for 100,000 ids of 40 bytes and an ordinary pattern.
 const MAX_MATCH_COST: usize = 16 << 30;
 
+/// How long the list fails for an overdue election. Flink aborts only listed transactions, and retries for a minute.
+const PATIENCE: Duration = Duration::from_secs(15);
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    elections::hold(cx, body, |cx, _| Ok(listing::leaders(cx, transaction_call::state_topic(&cx.image()))), list)
+}
+
+fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListTransactionsRequest = wire::decode(body, cx.version)?;
     let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
     let Ok(pattern) = pattern.map(Pattern::new).transpose() else {
@@ -38,10 +46,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let unknown = distinct(request.state_filters.into_iter().filter(|name| !TransactionState::is_known(name)));
     let image = cx.image();
     let topic = transaction_call::state_topic(&image);
-    let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
-    let requests = here.map(|one| Ok((one.partition, TransactionRequest::List(Arc::clone(&filter))))).collect();
+    let call = |partition| Call::Transaction(partition, TransactionRequest::List(Arc::clone(&filter)));
     let rights = cx.rights();
-    transaction_call::ask_all(cx, requests, move |version, answers| {
+    listing::ask(cx, topic, PATIENCE, call, move |version, answers| {
+        let answers = answers.into_iter().map(transaction_call::read).collect();
         let response = merge(answers, pattern.as_ref(), &rights).map_or_else(failed, |listed| {
             ListTransactionsResponse::default().with_unknown_state_filters(unknown).with_transaction_states(listed)
         });
@@ -57,8 +65,6 @@ fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>, rights: &Permissions
         match answer {
             Ok(TransactionResponse::Listed(listed)) => all.extend(listed),
             Ok(_) => return Err(ErrorCode::UnknownServerError),
-            // Another broker coordinates these ids, and clients send this request to every broker.
-            Err(ErrorCode::NotCoordinator) => {}
             Err(error) => return Err(error),
         }
     }

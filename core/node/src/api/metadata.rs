@@ -58,6 +58,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let options = Options {
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
+        all_brokers: referral::manages_brokers(cx),
     };
     // An empty list means all topics in version 0. In later versions, null means all topics, and an empty list means
     // none.

@@ -58,6 +58,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod listing;
 mod lookup;
 mod metadata;
 mod metadata_call;

@@ -36,6 +36,8 @@ pub(crate) struct Outbox {
     pub(crate) audits: Vec<AuditEvent>,
     /// Whether the request has left work to another step.
     pub(crate) continues: bool,
+    /// The cost of decompression since a Produce last gave way. Many small requests can begin in one step.
+    pub(crate) scan_cost: usize,
     last_token: u64,
 }
 

@@ -1,7 +1,7 @@
 //! `Produce` (key 0): appends record batches.
 //!
-//! Each partition's batch is validated on the connection's thread, or on a worker thread if records must be
-//! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
+//! Each partition's batch is validated on the connection's thread, or on a worker thread if it needs much
+//! compression work. The partition's replica then assigns offsets, appends the batch, and answers once the
 //! request's `acks` setting is satisfied. A batch with a schema that is new to its topic first waits for the registry,
 //! and one that begins a transaction for its coordinator.
 
@@ -175,8 +175,8 @@ fn accept(
     if !leads && (view.leader().is_some() || is_read_only || super::referral::strands_clients(cx)) {
         return Err(PartitionResult::refused(ErrorCode::NotLeaderOrFollower).at(partition));
     }
-    if is_read_only {
-        let refusal = cx.image().mirror_refusal(target.topic);
+    let refusal = is_read_only.then(|| target.image.mirror_refusal(target.topic));
+    if let Some(refusal) = refusal.or_else(|| target.image.return_refusal(target.topic)) {
         return Err(PartitionResult::explained(refusal.code, refusal.message));
     }
     if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(target.topic, number) {
@@ -189,7 +189,7 @@ fn accept(
     let admitted = cx.shared.logs.admit(target.image, target.topic, &records);
     admitted.map_err(|why| PartitionResult::explained(ErrorCode::KafkaStorageError, why))?;
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
-    let mut limits = limits(target.topic, cx.version);
+    let mut limits = limits(cx, target.topic);
     // The refusal of a timestamp is final, and this broker's time may be the wrong one.
     limits.before_max_ms = limits.before_max_ms.saturating_add(cx.connection.clock_doubt);
     if cx.connection.clock_doubt == i64::MAX {
@@ -212,7 +212,7 @@ fn take_base_offset(batch: &[u8]) -> (Option<Offset>, Bytes) {
 }
 
 /// Returns the validation rules for a batch, derived from the topic's settings and the request version.
-fn limits(topic: &Topic, version: i16) -> BatchLimits {
+fn limits(cx: &Context<'_>, topic: &Topic) -> BatchLimits {
     let settings = &topic.settings;
     BatchLimits {
         // Cap the topic's limit at `MAX_BATCH`, the largest batch that can be sent to a follower.
@@ -234,8 +234,15 @@ fn limits(topic: &Topic, version: i16) -> BatchLimits {
         levels: Levels { gzip: settings.gzip_level, zstd: settings.zstd_level },
         require_key: settings.compact,
         allow_control: false,
-        allow_zstd: version >= ZSTD_FROM,
+        allow_zstd: cx.version >= ZSTD_FROM,
+        distrust_headers: distrusts_headers(cx),
         is_conditional: settings.conditional_bytes.is_some(),
         has_schemas: settings.validation.map(|strategy| strategy.is_some()),
     }
+}
+
+/// A header that contradicts its compressed records would give consumers wrong offsets, and searches wrong times.
+#[mutation(TrustCompressedHeader => false)]
+fn distrusts_headers(cx: &Context<'_>) -> bool {
+    cx.settings.checks_compressed
 }

@@ -25,8 +25,8 @@ const WAIT: Duration = Duration::from_secs(2);
 /// The most stakes and partitions that one request asks about. Transactions share the bound of routed calls with it.
 const MAX_CALLS: usize = 10_000;
 
-/// The offset of a group's oldest unfinished job in each partition that it has begun.
-type Starts = BTreeMap<TopicPartition, Offset>;
+/// The offset of a group's oldest unfinished job in each partition that it has begun, and whether it is at work there.
+type Starts = BTreeMap<TopicPartition, (Offset, bool)>;
 
 /// The stakes of a request's items.
 pub(super) struct Guard<K> {
@@ -88,7 +88,8 @@ impl<K: Ord + Send + 'static> Guard<K> {
 fn starts(answer: Answer) -> Option<Starts> {
     match answer.routed() {
         RoutedAnswer::Data(body) => {
-            Some(JobCounts::decode(&body).ok()?.iter().map(|it| (it.partition, it.start)).collect())
+            let row = |it: &JobCounts| (it.partition, (it.start, it.workers > 0 || it.running > 0 || it.dead > 0));
+            Some(JobCounts::decode(&body).ok()?.iter().map(row).collect())
         }
         RoutedAnswer::Failed(ErrorCode::GroupIdNotFound) => Some(Starts::new()),
         _ => None,
@@ -126,6 +127,9 @@ impl Facts {
     /// Whether the jobs of `stake` exist; `None` if an answer is missing.
     fn has_jobs(&self, stake: &Stake) -> Option<bool> {
         let starts = self.starts.get(&stake.reader())?;
+        if stake.jobs == Jobs::Active && !starts.values().any(|(_, is_active)| *is_active) {
+            return Some(false);
+        }
         let own = self.image.group_configs().get(&*stake.queue);
         let reset = own.and_then(|own| own.get(SHARE_AUTO_OFFSET_RESET.name));
         let takes_old = stake.jobs == Jobs::Dead || reset.is_some_and(|it| it != "latest");
@@ -133,7 +137,7 @@ impl Facts {
         for at in self.partitions(stake) {
             let start = match (starts.get(&at), stake.jobs) {
                 (Some(_), Jobs::NotBegun) | (None, Jobs::Begun) => continue,
-                (Some(start), _) => *start,
+                (Some((start, _)), _) => *start,
                 // A group reads an added partition from its beginning.
                 (None, _) if takes_old || starts.contains_key(&TopicPartition::new(at.topic, 0)) => 0,
                 (None, _) => continue,
@@ -191,7 +195,7 @@ pub(super) fn of_command(image: &Image, command: &Command) -> Guard<Item> {
                     TopicRef::Id(id) => image.topic_by_public_id(*id),
                 };
                 let Some(topic) = topic else { continue };
-                guard.add(Item::Deletion(named.clone()), || stakes::of_deletion(image, topic, Place::Topic(topic.id)));
+                guard.add(Item::Deletion(named.clone()), || stakes::of_topic_deletion(image, topic));
             }
         }
         Command::CreatePartitions(request) => {

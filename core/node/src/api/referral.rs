@@ -1,4 +1,4 @@
-//! Refers clients to other brokers while this one is degraded or cut off (rule V8).
+//! Refers clients to other brokers while this one is degraded or cut off (rule V8), or can take no replica.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::leaders::LeaderQuery;
 use millrace_cluster::vitals::Handicap;
-use millrace_metadata::{Command, Topic};
+use millrace_metadata::{Command, Image, Topic};
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, TopicPartition};
 
@@ -28,17 +28,45 @@ pub(super) fn strands_clients(cx: &Context<'_>) -> bool {
     cx.directory.vitals().is_cut_off() || is_unfit(cx)
 }
 
-/// The broker to which clients send admin requests. Any broker can serve them, so a fit one names itself.
+/// The broker to which clients send admin requests. Any broker can serve them, so a fit and listed one names itself:
+/// the client is known to reach it.
 pub(super) fn controller(cx: &Context<'_>) -> BrokerId {
     let (me, image) = (cx.settings.broker_id, cx.image());
+    let unlisted = cx.directory.observed().unlisted(&image);
     let listening = image.brokers().values().filter(|it| it.endpoint(&cx.connection.origin.listener).is_some());
     let mut others = listening.map(|it| it.id).filter(|id| *id != me);
     let other = match cx.directory.vitals().handicap() {
         Some(Handicap::Isolated(silent)) => others.find(|id| Some(*id) == silent),
-        _ if is_unfit(cx) => others.find(|id| cx.directory.is_reachable(*id)),
+        _ if is_unfit(cx) => others.filter(|id| cx.directory.is_reachable(*id)).min_by_key(|id| unlisted.contains(id)),
+        _ if unlisted.contains(&me) => lowest_fit(cx),
         _ => None,
     };
     other.unwrap_or(me)
+}
+
+/// The controller that `DescribeCluster` shows to monitors. All fit brokers name the same one.
+pub(super) fn shown_controller(cx: &Context<'_>) -> BrokerId {
+    lowest_fit(cx).filter(|_| !is_unfit(cx)).unwrap_or_else(|| controller(cx))
+}
+
+/// The first data broker that is reachable, not degraded, and has the client's listener.
+fn lowest_fit(cx: &Context<'_>) -> Option<BrokerId> {
+    let (image, drained) = (cx.image(), cx.directory.vitals().drained());
+    let listening = image.data_brokers().filter(|it| it.endpoint(&cx.connection.origin.listener).is_some());
+    listening.map(|it| it.id).find(|id| cx.directory.is_reachable(*id) && Some(*id) != drained)
+}
+
+/// Whether the client is the HTTP interface, or the Rust client or command line of any release. These also manage
+/// unlisted brokers, and can address only those that they see.
+pub(super) fn manages_brokers(cx: &Context<'_>) -> bool {
+    cx.connection.origin.is_local || cx.connection.is_own_library
+}
+
+/// The brokers that clients do not see, because tools put replicas on every listed broker. The controller stays.
+pub(super) fn unlisted(cx: &Context<'_>, image: &Image) -> Vec<BrokerId> {
+    let mut unlisted = cx.directory.observed().unlisted(image);
+    unlisted.retain(|id| *id != controller(cx));
+    unlisted
 }
 
 /// The running broker that Metadata omits. Clients then drop it, whereas they return after a closed connection.

@@ -80,7 +80,8 @@ where
     })
 }
 
-fn read(answer: Answer) -> Answered {
+/// Reads the answer of a transaction coordinator.
+pub(super) fn read(answer: Answer) -> Answered {
     match answer {
         // The queue to the coordinator's thread is full. Not all clients repeat a request that has timed out.
         Answer::Gone(ErrorCode::RequestTimedOut) => Err(ErrorCode::CoordinatorLoadInProgress),

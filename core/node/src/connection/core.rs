@@ -126,13 +126,13 @@ impl Connection {
         Some([client_id, self.state.principal.as_str().into(), Arc::clone(&self.state.origin.client_host)])
     }
 
-    /// Whether the connection has only Produce requests in flight, and still holds some of their records. Records are
+    /// Whether the oldest requests in flight are Produce requests that still hold some of their records. Records are
     /// held back from the replicas while a worker thread validates a batch, or a coordinator verifies a transaction.
     /// They are also held back while the connection is muted.
     #[must_use]
     pub fn holds_records(&self) -> bool {
         let holds = |request: &Request| request.is_held() || !request.lets_produce_follow();
-        self.requests.iter().all(Request::is_produce) && self.requests.iter().any(holds)
+        self.requests.iter().take_while(|request| request.is_produce()).any(holds)
     }
 
     /// Returns the number of requests that have begun, without the frames of logins. The simulator's checkers use it.

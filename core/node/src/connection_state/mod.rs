@@ -69,6 +69,8 @@ pub struct ConnectionState {
     pub(crate) session_end: Instant,
     /// The beginning of the client id of the first request.
     pub(crate) client_id: Option<Arc<str>>,
+    /// Whether the client has named Millrace's own library as its software.
+    pub(crate) is_own_library: bool,
     /// The remembered ACL decisions for `principal`.
     pub(crate) decisions: Decisions,
     /// The client's quotas, and the wait that they have imposed.
@@ -102,6 +104,7 @@ impl ConnectionState {
             origin,
             session_end: Instant::NEVER,
             client_id: None,
+            is_own_library: false,
             decisions: Decisions::default(),
             throttle: Throttle::default(),
             watches: Watches::default(),

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use millrace_coordinator::record::FRAME_BYTES;
 use millrace_coordinator::{Outcome, Record, TransactionalWrite};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, Codec, ValidBatches};
@@ -32,9 +33,6 @@ use crate::call::{Answer, Call};
 /// batch with their default fetch size. The log's own limit applies if it is lower. A batch is larger only if it has
 /// the records of a single change.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-
-/// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
-const FRAME_BYTES: usize = 128;
 
 /// Returns the maximum size of one record (key plus value): `max.message.bytes` of the internal topic, minus the
 /// batch overhead. Operators can raise that setting for groups with many members or large assignments.

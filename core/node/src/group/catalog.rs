@@ -9,7 +9,7 @@ use millrace_metadata::config::{
     GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS, SHARE_WORKER_CONCURRENCY,
-    SHARE_WORKER_MAX_LOCK_MS,
+    SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS,
 };
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
@@ -51,6 +51,10 @@ impl Catalog for ImageCatalog {
 
     fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
         self.image.topic_by_id(id).map(|topic| Arc::clone(&topic.name))
+    }
+
+    fn import_floor(&self) -> u64 {
+        self.image.import_floor()
     }
 
     fn has_deleted(&self, id: TopicId) -> bool {
@@ -116,6 +120,10 @@ impl Catalog for ImageCatalog {
         }
     }
 
+    fn protects_jobs(&self, group: &str) -> bool {
+        self.image.group_configs().get(group).is_some_and(millrace_metadata::config::protects_jobs)
+    }
+
     fn share_settings(&self, group: &str, defaults: ShareSettings) -> ShareSettings {
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
         let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
@@ -134,6 +142,7 @@ impl Catalog for ImageCatalog {
             delivery_limit: count(SHARE_DELIVERY_COUNT_LIMIT).unwrap_or(defaults.delivery_limit),
             max_locks: count(SHARE_PARTITION_MAX_RECORD_LOCKS).map_or(defaults.max_locks, i64::from),
             max_size: defaults.max_size,
+            max_jobs: SHARE_WORKER_MAX_JOBS.set_in(overrides).unwrap_or(defaults.max_jobs),
             may_renew: SHARE_RENEW_ACKNOWLEDGE_ENABLE.set_in(overrides).unwrap_or(true),
             backoff: millis(SHARE_RETRY_BACKOFF_MS).unwrap_or(defaults.backoff),
             max_backoff: millis(SHARE_RETRY_BACKOFF_MAX_MS).unwrap_or(defaults.max_backoff),

@@ -7,7 +7,7 @@ use millrace_cluster::calls::{
     CALL_TIMEOUT, Calls, CallsEffect, CallsEvent, Destination, Route, RoutedAnswer, RoutedCall, route,
 };
 use millrace_cluster::sessions::SessionsEvent;
-use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
+use millrace_coordinator::transaction::{AddPartitions, TransactionImport, TransactionRequest};
 use millrace_coordinator::{BacklogQuery, GroupRequest, Import, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
@@ -79,6 +79,10 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Ok(import) => Call::Group(number, GroupRequest::Import(group, import)),
             Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
+        RoutedCall::ImportTransactions(_, body) => match TransactionImport::decode(&body) {
+            Some(import) => Call::Transaction(number, TransactionRequest::Import(import)),
+            None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
+        },
         RoutedCall::ListImports { epoch, .. } => Call::Group(number, GroupRequest::ListImports(epoch)),
         RoutedCall::Fence { epoch, is_forced, .. } => Call::Group(number, GroupRequest::Fence { epoch, is_forced }),
         RoutedCall::HighWatermark(partition) => {
@@ -102,9 +106,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
             None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
-        RoutedCall::DeadLetters(partition, body) => {
-            return super::dead_letters::serve(now, from, partition, &body, host);
-        }
+        RoutedCall::DeadLetters(at, body) => return super::dead_letters::serve(now, from, at, &body, host),
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, inherited, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition), inherited })
         }

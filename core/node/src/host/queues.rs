@@ -29,8 +29,9 @@ impl QueueCalls {
     pub(super) fn ask(&mut self, now: Now, at: TopicPartition, question: Box<QueueQuestion>, host: &mut impl Host) {
         let front = Arc::clone(&host.context().front);
         let Some(view) = front.directory.partition(&at) else { return };
-        if front.delays.unread.lock().is_full(at, std::slice::from_ref(&question.queue), now.wall) {
-            // Refused producers wake no leader, so it goes on asking.
+        let claim = front.delays.unread.lock().claim(&(at, Arc::clone(&question.queue)), now.wall);
+        if claim.is_some() || front.delays.unread.lock().is_full(at, std::slice::from_ref(&question.queue), now.wall) {
+            // A claim expires, and refused producers wake no leader. So it goes on asking.
             view.needs_delay_room.store(true, Ordering::Relaxed);
         }
         if let Some(start) = evident_start(&front.directory.image(), at, &question.queue) {
@@ -39,8 +40,14 @@ impl QueueCalls {
         }
         // The log may be that of a later epoch by now. The replica then ignores the answer.
         let (epochs, nonces) = (view.last_epochs(question.epoch), view.nonces().to_vec());
-        let query =
-            BacklogQuery { partition: at, leader_epoch: question.epoch, process: front.process, epochs, nonces };
+        let query = BacklogQuery {
+            partition: at,
+            leader_epoch: question.epoch,
+            process: front.process,
+            epochs,
+            nonces,
+            unread: claim.unwrap_or_default(),
+        };
         let call = RoutedCall::Share { group: Arc::clone(&question.queue), body: query.encode() };
         self.last_token += 1;
         self.open.insert(self.last_token, (at, question));

@@ -72,10 +72,11 @@ impl Seeding {
         image: &Image,
         host: &impl Host,
     ) -> Option<LogToOpen> {
-        // An adopted topic has a generation too, but its logs begin empty (rule E4).
-        let is_adopted = image.topic_by_id(log.partition.topic).is_some_and(|topic| topic.adopted.is_some());
         let is_alone = is_older && log.config.tier.is_some() && has_no_peers(&log, host);
-        if is_adopted || log.remembered.hard_state.epoch > 0 || (generation(image, log.partition) == 0 && !is_alone) {
+        // An adopted topic has a generation too (rule E4), but no restore. A mirror gets its records from the source.
+        let adopted = image.topic_by_id(log.partition.topic).filter(|topic| topic.adopted.is_some());
+        let begins_empty = adopted.is_some_and(|topic| topic.is_mirror() || !is_alone);
+        if begins_empty || log.remembered.hard_state.epoch > 0 || (generation(image, log.partition) == 0 && !is_alone) {
             return Some(log);
         }
         self.waiting.insert((Instant::ZERO, log.partition), seed(&log, is_alone, image, host));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use millrace_metadata::membership::Feature;
 use millrace_metadata::tiering::TieringChange;
 use millrace_metadata::{Assignment, Broker, Change, Entry, Image, TargetReached, Topic, TopicTargets};
 use millrace_mutation::mutation;
@@ -267,7 +268,11 @@ pub fn target(topic: &Topic, partition: i32, image: &Image) -> TargetVoters {
         ([only], [directory]) => image.broker(*only).is_some_and(|broker| broker.directory != *directory),
         _ => false,
     };
-    TargetVoters { voters, epoch, is_source_lost }
+    // An earlier release, to which this broker may still return, would not keep the copies.
+    let displaces = assignment.witness.is_some_and(|id| assignment.has_replica(id))
+        && image.membership().supports(Feature::AutomaticWitnesses);
+    let copies = if displaces { assignment.replicas.len().min(assignment.target_replicas().len()) } else { 0 };
+    TargetVoters { voters, epoch, is_source_lost, kept_copies: u8::try_from(copies).unwrap_or(u8::MAX) }
 }
 
 fn assignment(image: &Image, partition: TopicPartition) -> Option<&Assignment> {

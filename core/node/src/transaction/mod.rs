@@ -1,5 +1,6 @@
 //! The coordinator of the transactional ids whose state is in one partition of `__transaction_state`.
 
+mod promotions;
 mod shard;
 #[cfg(test)]
 mod tests;

@@ -52,6 +52,7 @@ impl Shard for TransactionShard {
             ),
             pools: front.transaction_pools.clone(),
             owners: Some(Arc::clone(front) as _),
+            promotions: Some(Arc::clone(front) as _),
             shards: front.directory.image().topic(TRANSACTION_STATE).map_or(1, |topic| topic.partition_count()),
             shard_of: coordinator_partition,
             ..TransactionConfig::default()

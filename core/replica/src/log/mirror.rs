@@ -1,9 +1,11 @@
 //! The appends of a mirror's leader (rules E2, E3, E11).
 
+use std::sync::Arc;
+
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_storage::AppendError;
-use millrace_types::{LeaderEpoch, Now, Offset};
+use millrace_types::{LeaderEpoch, Now, Offset, ProducerId};
 
 use super::LogWriter;
 use crate::call::SourceBatches;
@@ -17,7 +19,7 @@ impl LogWriter {
         now: Now,
     ) -> Result<(), AppendError> {
         let aborted = match self.lost_markers_end(copy) {
-            Some(end) => self.log.abort_open(copy.at, end, epoch, now),
+            Some(end) => self.log.abort_open(copy.at, end, &[], epoch, now),
             None => Ok(()),
         };
         let appended = aborted.and_then(|()| self.log.append_copied(&copy.batches, copy.upto, epoch, now));
@@ -49,6 +51,18 @@ impl LogWriter {
 
     #[mutation(PromoteOpenTransaction => Ok(()))]
     fn abort_below(&mut self, cut: Offset, epoch: LeaderEpoch, now: Now) -> Result<(), AppendError> {
-        self.log.abort_open(cut, Offset::MAX, epoch, now)
+        let carried = self.carried();
+        self.log.abort_open(cut, Offset::MAX, &carried, epoch, now)
+    }
+
+    #[mutation(AbortCarriedTransaction => Arc::default())]
+    fn carried(&self) -> Arc<[ProducerId]> {
+        self.log.config().carried.clone().unwrap_or_default()
+    }
+
+    /// Whether transactions are open at `cut`, and this broker's metadata have yet to say which are carried (rule E17).
+    pub(crate) fn awaits_order(&self, cut: Offset) -> bool {
+        self.log.config().carried.is_none()
+            && self.view.log.open_transactions().iter().any(|open| open.first_offset < cut)
     }
 }

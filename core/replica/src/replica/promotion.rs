@@ -18,10 +18,11 @@ const RETRY: Duration = Duration::from_millis(250);
 
 impl Replica {
     /// Tombstones and markers from this offset on must stay. A return needs those above the cut, or the keys that were
-    /// deleted here would live on at the source (rule E15).
+    /// deleted here would live on at the source (rule E15). It also needs those of carried transactions.
     pub(super) fn removal_limit(&self) -> Offset {
         let cut = self.state.raft.configuration().cut.filter(|_| self.replication.has_way_back);
-        self.state.raft.removal_limit().min(cut.unwrap_or(Offset::MAX))
+        let has_carried = self.state.log.stored().config().carried.as_ref().is_some_and(|all| !all.is_empty());
+        self.state.raft.removal_limit().min(cut.map_or(Offset::MAX, |cut| if has_carried { 0 } else { cut }))
     }
 
     pub(super) fn follow_adoption(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
@@ -49,6 +50,7 @@ impl Replica {
             Stage::Waiting if leads && origin == Origin::Promoted && raft.may_cut() => {
                 self.deliver(now, Event::Cut, out)
             }
+            Stage::Closing(cut) if log.awaits_order(cut) => {}
             Stage::Closing(cut) if raft.admission() != Err(Refusal::Transferring) => self.close_mirror(now, cut, out),
             _ => {}
         }

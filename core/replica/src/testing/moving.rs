@@ -10,8 +10,11 @@ impl Cluster {
     /// Reassigns the partition to the brokers `to` in metadata epoch `epoch`, starting any that are not running.
     pub fn move_to(&mut self, to: &[usize], epoch: u64) {
         let voter = |at: &usize| Voter { key: self.nodes[*at].storage.me().key, role: VoterRole::Data };
-        self.target =
-            Some(TargetVoters { voters: to.iter().map(voter).collect(), epoch: Some(epoch), is_source_lost: false });
+        self.target = Some(TargetVoters {
+            voters: to.iter().map(voter).collect(),
+            epoch: Some(epoch),
+            ..TargetVoters::default()
+        });
         for at in to {
             self.gone.remove(at);
             if !self.runs(*at) {

@@ -85,6 +85,7 @@ fn broken_rules_of_adoption_are_noticed() {
             (Mutation::PromoteByMetadata, promotion::the_cut_outlasts_restarts_with_old_metadata),
             (Mutation::WriteBeforeCutHeld, promotion::the_cut_waits_for_the_commit_and_writes_wait_for_the_cut),
             (Mutation::CopyBeforeConfigurationHeld, promotion::a_new_leader_copies_once_a_majority_follows_it),
+            (Mutation::AbortCarriedTransaction, promotion::a_carried_transaction_stays_open_under_each_leader),
             (Mutation::PromoteOpenTransaction, promotion::open_transactions_are_aborted_once),
         ],
     );

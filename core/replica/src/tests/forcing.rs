@@ -154,7 +154,7 @@ fn the_target_of_a_move_continues_if_the_only_replica_is_wiped() {
         let voters = [1, 2].map(|at| broker(&cluster, at));
         assert_eq!(force(&mut cluster, 2, &voters), Err(ForceRefusal::NotHere), "the replica may be merely down");
         let keys = [1, 2].map(|at| Voter { key: cluster.replica(at).consensus().me().key, role: VoterRole::Data });
-        let target = TargetVoters { voters: keys.to_vec(), epoch: Some(1), is_source_lost: true };
+        let target = TargetVoters { voters: keys.to_vec(), epoch: Some(1), is_source_lost: true, kept_copies: 0 };
         [1, 2].into_iter().for_each(|at| cluster.step(at, ReplicaEvent::Target(target.clone())));
         assert_eq!(force(&mut cluster, 2, &voters[1..]), Err(ForceRefusal::LeftOut(voters[0])));
         force(&mut cluster, 2, &voters).expect("forced");

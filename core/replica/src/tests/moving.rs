@@ -1,14 +1,14 @@
 //! A partition moves to other brokers, one replica after the other. No acknowledged record is lost. The old replicas
 //! are removed once they are no longer members.
 
-use millrace_raft::RoleKind;
+use millrace_raft::{RoleKind, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{ErrorCode, Instant};
 
-use crate::ReplicaEvent;
 use crate::call::{Acks, PartitionAnswer};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
+use crate::{ReplicaEvent, TargetVoters};
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() }
@@ -384,7 +384,32 @@ fn a_retired_replica_keeps_its_vote() {
 }
 
 #[test]
+fn a_lost_replica_makes_way_for_the_broker_of_the_witness_and_records_need_as_many_copies() {
+    for (min_in_sync, kept_copies) in [(1, 2), (2, 2), (2, 0)] {
+        let mut cluster = Cluster::with_witness(3, 3, Some(2), config(), min_in_sync);
+        lead(&mut cluster);
+        cluster.write("a");
+        let leader = cluster.leader().expect("a leader");
+        let voter = |at: usize| Voter { key: cluster.nodes[at].storage.me().key, role: VoterRole::Data };
+        let voters = vec![voter(leader), voter(2)];
+        let target = TargetVoters { voters, epoch: Some(1), is_source_lost: false, kept_copies };
+        cluster.crash(1 - leader, CrashKind::Power);
+        cluster.run(2_000);
+        cluster.step(leader, ReplicaEvent::Target(target));
+        cluster.run(2_000);
+        assert!(cluster.votes(1 - leader) && cluster.votes(2), "a restart is awaited");
+        cluster.run(10_000);
+        assert_eq!([cluster.votes(1 - leader), cluster.votes(2)], [kept_copies == 0; 2]);
+        let token = cluster.produce(leader, batch(&["b"]), Acks::All, Instant::NEVER);
+        cluster.run(1_000);
+        assert_eq!(matches!(cluster.answers.get(&token), Some(PartitionAnswer::Produced { .. })), min_in_sync == 1);
+    }
+}
+
+#[test]
 fn broken_rules_of_moves_are_noticed() {
+    let alone: fn() = a_lost_replica_makes_way_for_the_broker_of_the_witness_and_records_need_as_many_copies;
+    assert_noticed("a_move_keeps_the_minimum_of_copies", &[(Mutation::AcknowledgeAloneInMove, alone)]);
     type Raft = millrace_raft::mutation::Mutation;
     assert_noticed(
         "a_member_retires_only_when_it_is_no_member_any_more",

@@ -5,15 +5,21 @@
 //! - `early`: no job is delivered before its due time, and only the operator shortens a back-off.
 //! - `ordered`: no job is delivered while an earlier one of its key and partition is unfinished.
 //! - `locked`: without faults, a live worker keeps its lock up to the queue's limit, unless its buffer is recalled.
+//! - `redriven`: no job is delivered that another queue has sent again.
 
 mod cases;
+mod leases;
+mod letters;
 mod waiting;
 
 pub use cases::{JobCase, JobCases};
+pub use leases::Lease;
+pub use letters::{Letter, Letters};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use millrace_coordinator::LeaseCall;
 use millrace_types::{Now, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::violation;
@@ -37,6 +43,8 @@ pub enum Conduct {
     Kills,
     /// After its first run, the worker leaves without a decision.
     Stops,
+    /// The redrive of another queue has sent it, so no worker may get it.
+    IsForeign,
 }
 
 /// A job, as its sender has drawn it.
@@ -76,6 +84,10 @@ pub struct Past {
     pub may_go: bool,
     /// Whether the operator has forced its delay off.
     pub may_be_early: bool,
+    /// Whether the operator has forced compaction on while the job's key had a later job.
+    pub may_be_compacted: bool,
+    /// The last lease whose broker has tried to confirm it.
+    pub lease: Option<Lease>,
     /// Whether its dead letter is committed.
     pub has_letter: bool,
     /// The member that had the last lock.
@@ -133,6 +145,10 @@ pub struct Jobs {
     pub gone: BTreeMap<String, Micros>,
     /// Whether the workers must stay out of the group.
     pub is_paused: bool,
+    /// Whether the operator has finished.
+    pub is_over: bool,
+    /// The dead letters.
+    pub letters: Letters,
     /// The operator's commands and their results.
     pub commands: Vec<(Micros, String)>,
     /// The cases that the run has reached.
@@ -163,6 +179,7 @@ impl Job {
         }
         if past.last_holder.as_ref().is_some_and(|member| past.acceptors.contains(member)) {
             cases.count(JobCase::Done, true);
+            cases.count(JobCase::Leased, past.last_holder.as_deref().is_some_and(LeaseCall::is_holder));
             cases.count(JobCase::Slow, old.holder.is_some() && age_ms > 2 * own.lock_ms);
             cases.count(JobCase::Hour, old.holder.is_some() && age_ms >= 3_600_000);
             cases.count(JobCase::Late, old.holder.is_none());
@@ -198,6 +215,7 @@ impl Jobs {
     pub fn appended(&mut self, value: Value, partition: TopicPartition, offset: Offset, now: Now) {
         let Some(plan) = self.sent.remove(&value) else { return };
         let may_go = self.overdue.iter().any(|(number, end)| *number == partition.partition && offset < *end);
+        let may_go = may_go || plan.conduct == Conduct::IsForeign;
         let past = Past { may_go, changed_at: now.instant.as_micros(), ..Past::default() };
         let mut job = Job { partition, offset, plan, state: Some(FRESH), past };
         job.note(now, format!("is committed at the wall time {}", now.wall));
@@ -268,29 +286,64 @@ impl Jobs {
             let may_return = resets || (job.past.may_go && !own.is_calm);
             return if may_return { Ok(()) } else { Err(("accounted", "was finished, and is back")) };
         };
+        // A replica can commit a letter after its broker has dropped the topic, where the checker does not see it.
+        job.past.has_letter |= self.letters.is_doomed && matches!(old.hold, Some(Hold::Dead { .. }));
         let Some(new) = job.state.clone() else { return job.end(&old, age_ms, &own, &mut self.cases) };
+        if own.is_calm {
+            job.check_lease_end(&old, &new, at, &mut self.cases)?;
+        }
         let past = &mut job.past;
         let runner = past.runner.as_ref().map(|(member, _)| member);
         if runner.is_some_and(|member| old.holder.as_ref() == Some(member) && !self.gone.contains_key(member)) {
             let is_recalled = new.count < old.count && (was_reordered || !own.is_ordered);
-            let least_ms = if is_recalled { own.lock_ms } else { own.max_lock_ms };
+            let least_ms = if is_recalled { own.max_lock_ms.min(10 * own.lock_ms) } else { own.max_lock_ms };
             // The checker sees both ends of the lock only at their commits.
             if own.is_calm && !past.has_lapsed && age_ms + 100 < least_ms {
                 return Err(("locked", "loses its lock, although its worker lives and has not decided"));
             }
             past.has_lapsed = true;
         }
-        let may_hurry = resets || hurries || past.is_deleted;
+        // A late renewal takes the job out of its back-off (queues Q12).
+        let is_renewed = new.holder == past.last_holder && new.holder.as_deref().is_some_and(LeaseCall::is_holder);
+        let may_hurry = resets || hurries || past.is_deleted || past.may_be_compacted || is_renewed;
         if !may_hurry && matches!(old.hold, Some(Hold::Backoff(end)) if end > now.wall) {
             return Err(("early", "leaves its back-off before the end"));
         }
         if new.holder.is_some() {
             (past.last_holder, past.free_since) = (new.holder, None);
+            if job.plan.conduct == Conduct::IsForeign {
+                return Err(("redriven", "is delivered, although it belongs to another queue"));
+            }
             if job.plan.due > now.wall && !past.may_be_early {
                 return Err(("early", "is delivered before it is due"));
             }
         }
         Ok(())
+    }
+
+    /// Checks the job `value` after `member` has accepted its delivery `count`.
+    ///
+    /// # Errors
+    /// The acceptance has not counted, although nobody has got the job since.
+    pub fn check_accepted(&self, value: Value, member: &str, count: i16) -> Result<(), Violation> {
+        let Some(job) = self.all.get(&value).filter(|job| self.own.is_calm && !job.past.may_go) else { return Ok(()) };
+        // The letter of a dead job may be on its way, and the acceptance is then refused (queues Q12).
+        let alive = job.state.as_ref().filter(|state| !matches!(state.hold, Some(Hold::Dead { .. })));
+        let is_open = alive.is_some_and(|state| state.count == count && state.holder.is_none());
+        if is_open && job.past.last_holder.as_deref() == Some(member) {
+            return self.blame(value, "accepted", "is unfinished after an uncontested acceptance");
+        }
+        Ok(())
+    }
+
+    /// Allows the removal of each job whose key has a later one in its partition.
+    pub fn allow_compaction(&mut self) {
+        let mut keys = BTreeSet::new();
+        let mut all: Vec<&mut Job> = self.all.values_mut().collect();
+        all.sort_by_key(|job| job.offset);
+        for job in all.into_iter().rev().filter(|job| !keys.insert((job.partition, job.plan.key))) {
+            (job.past.may_go, job.past.may_be_compacted) = (true, true);
+        }
     }
 
     fn check_order(&self, value: Value) -> Result<(), Violation> {

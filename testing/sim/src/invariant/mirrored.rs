@@ -3,13 +3,15 @@
 //! I51: below the cut, the log is one that the source has shown. It lacks only what the source may have removed, and no
 //! tombstone or marker that one of its records needs. It stops only for a true cause.
 //!
-//! I52: the partition has one cut. No copied batch lies above it, no produced one below, and no transaction spans it.
+//! I52: the partition has one cut. No copied batch lies above it, no produced one below, and only a carried
+//! transaction spans it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::adoption::Stop;
-use millrace_types::{Offset, TransactionOutcome};
+use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::ledger::{Batch, Entry, Kind, Ledger};
 
@@ -22,6 +24,10 @@ pub struct Mirrored {
     pub cut: Option<Offset>,
     /// The values that producers have sent to this cluster.
     pub sent: BTreeSet<Bytes>,
+    /// The producers whose transactions the promotion has carried.
+    pub carried: Option<Arc<[ProducerId]>>,
+    /// The producer that has asked this cluster for a commit.
+    pub committing: Option<ProducerId>,
 }
 
 impl Mirrored {
@@ -69,7 +75,7 @@ impl Mirrored {
 
     fn check_produced(&self, batch: &Batch, cut: Offset) -> Result<(), String> {
         let Ledger { start, end, .. } = self.ledger;
-        if batch.kind == Kind::Marker(TransactionOutcome::Abort) {
+        if batch.kind == Kind::Marker(TransactionOutcome::Abort) || self.committing == Some(batch.producer.id) {
             return Ok(());
         }
         let value = batch.records.first().and_then(|record| record.value.as_ref());
@@ -79,9 +85,13 @@ impl Mirrored {
         if let Some(earlier) = self.offset_of(value).filter(|offset| *offset >= start) {
             return Err(format!("{value:?} is at {earlier}, and again at {end}"));
         }
-        match self.ledger.stable_between(start, end) {
-            open if open < end => Err(format!("{end} is written while the transaction at {open} is open")),
-            _ => Ok(()),
+        let is_carried = |entry: &Entry| self.carried.iter().any(|all| all.contains(&entry.batch.producer.id));
+        let is_open = |entry: &Entry| {
+            entry.batch.kind == Kind::Transactional && entry.marker.is_none() && entry.batch.offsets.end > start
+        };
+        match self.ledger.entries.values().find(|entry| is_open(entry) && !is_carried(entry)).map(base) {
+            Some(open) => Err(format!("{end} is written while the transaction at {open} is open")),
+            None => Ok(()),
         }
     }
 

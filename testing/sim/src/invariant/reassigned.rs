@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_metadata::Image;
+use millrace_metadata::{Image, awaits_witness};
 use millrace_types::{BrokerId, TopicPartition};
 
 /// The partitions that a broker has in memory and on disk.
@@ -22,11 +22,14 @@ pub struct Held {
 /// Compares the partitions that `broker` has (`held`) with those that its metadata `image` assigns to it.
 ///
 /// # Errors
-/// A reassignment is still in progress, or the broker has missing or leftover partitions.
+/// A reassignment is still in progress, a witness is still due, or the broker has missing or leftover partitions.
 pub fn check(image: &Image, broker: BrokerId, held: &Held) -> Result<(), String> {
     for topic in image.topics() {
         if let Some(at) = topic.partitions.iter().position(|assignment| assignment.reassignment.is_some()) {
             return Err(format!("{}-{at} is still being reassigned: {:?}", topic.name, topic.partitions[at]));
+        }
+        if let Some(at) = topic.partitions.iter().position(|assignment| awaits_witness(image, assignment)) {
+            return Err(format!("{}-{at} has not got its witness: {:?}", topic.name, topic.partitions[at]));
         }
     }
     let replicas: BTreeSet<_> = image.topics().flat_map(|topic| topic.partitions_on(broker)).collect();

@@ -17,6 +17,14 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::VerifyOnlyCopied, Simulator),
     (Mirror::FenceWithoutProof, Simulator),
     (Mirror::ReturnKeepsFence, Simulator),
+    (Mirror::DeleteWithSource, Test("core/mirror/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
+    (Mirror::PromoteDeletedRecords, Test("core/mirror/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
+    (Mirror::KilledReturnLiftsFence, Test("core/mirror/src/tests/standby.rs: an_abandoned_return_is_noticed")),
+    (Mirror::ReturnWithoutTombstones, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ImportPastStop, Test("core/mirror/src/tests/standby.rs: an_import_past_a_stop_is_noticed")),
+    (Mirror::FailedReturnLiftsFence, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ReturnOnlyAboveCut, Test("core/mirror/src/job/tests/carried.rs: a_torn_return_is_noticed")),
+    (Mirror::ReturnWithoutStages, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
     (Mirror::EndWithoutLook, Simulator),
     (Mirror::QueueWithoutSettings, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
     (Mirror::KeepDeletedQueue, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
@@ -32,6 +40,7 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::WriteBeforeCutHeld, Simulator),
     (Replica::CopyBeforeConfigurationHeld, Simulator),
     (Replica::PromoteOpenTransaction, Simulator),
+    (Replica::AbortCarriedTransaction, Simulator),
 ];
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
@@ -40,4 +49,8 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::AbortMirroredTransaction, Simulator),
 ];
 
-pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[(Coordinator::ImportOverCommit, Simulator)];
+pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
+    (Coordinator::ImportOverCommit, Simulator),
+    (Coordinator::ImportBelowFloor, Test("core/coordinator/src/share/tests/imports.rs: a_revived_offset_is_noticed")),
+    (Coordinator::ForgetImportFloor, Test("core/coordinator/src/share/tests/imports.rs: a_revived_offset_is_noticed")),
+];

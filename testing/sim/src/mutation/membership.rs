@@ -45,6 +45,7 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::OpenWithoutMajority, Simulator),
     (Metadata::OpenWithFewAcceptors, Simulator),
     (Metadata::KeepInternalReplicas, LOG),
+    (Metadata::WitnessDuringMove, PLAN),
     (Metadata::AcceptorsUnheard, LOG),
     (Metadata::WaitForNewcomers, LOG),
     (Metadata::ForwardUnknownCommand, LOG),

@@ -53,6 +53,7 @@ pub(super) const QUEUE_NODE: &[(Node, Catcher)] = &[
     (Node::WriteDeadLettersForAnybody, NODE_TESTS),
     (Node::FetchBeforeDue, NODE_TESTS),
     (Node::TrustDueTimeOfHeader, NODE_TESTS),
+    (Node::TrustCompressedHeader, NODE_TESTS),
     (Node::RedriveToAllGroups, NODE_TESTS),
 ];
 

@@ -83,6 +83,8 @@ impl Options {
     #[must_use]
     pub fn adopting_broker(&self) -> Vec<(&'static str, String)> {
         let numbers = [
+            // A run is far shorter than the default, and ends only when the log starts are level.
+            ("adopt.delete.delay.ms", if self.safety_ms.is_multiple_of(2) { 0 } else { 400 }),
             ("default.replication.factor", self.data_brokers()),
             ("log.cleaner.backoff.ms", 500),
             ("log.cleaner.dedupe.buffer.size", 4_096),

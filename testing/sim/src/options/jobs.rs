@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_support::SeededRng;
 
-use super::{ClusterOptions, DEAD_LETTERS, FaultOptions, MAX_LOCKS, Options};
+use super::{ClusterOptions, DEAD_LETTERS, FaultOptions, MAX_LOCKS, Options, TieredOptions};
 
 /// The topic of the jobs. It is no permanent topic, since the operator deletes it.
 pub const JOBS: &str = "jobs";
@@ -30,6 +30,8 @@ pub struct JobsOptions {
     pub backoff_ms: u64,
     /// The number of workers.
     pub workers: u64,
+    /// The number of further workers, which hold their jobs by leases like those over HTTP.
+    pub holders: u64,
     /// The number of partitions with which the topic is created.
     pub partitions: i32,
     /// The percentage of the operator's steps that are commands. The others send jobs.
@@ -44,14 +46,21 @@ pub struct JobsOptions {
     pub is_bounded: bool,
     /// Whether brokers and networks have no faults. Only then do requests have a known end, and waits a limit.
     pub is_calm: bool,
+    /// Whether the operator also tends the dead letters, and changes the kind of the topic.
+    pub is_wide: bool,
+    /// Whether the brokers have a remote store.
+    pub has_store: bool,
 }
 
 impl JobsOptions {
     /// Returns the broker settings, as keys and values.
     #[must_use]
-    pub fn broker(&self) -> [(&'static str, String); 2] {
-        ["group.share.min.session.timeout.ms", "group.share.min.heartbeat.interval.ms"]
-            .map(|key| (key, self.heartbeat_ms.min(1_000).to_string()))
+    pub fn broker(&self) -> Vec<(&'static str, String)> {
+        let cleaner = [("log.cleaner.backoff.ms", self.unit_ms / 10), ("log.cleaner.dedupe.buffer.size", 65_536)];
+        let least = ["group.share.min.session.timeout.ms", "group.share.min.heartbeat.interval.ms"]
+            .map(|key| (key, self.heartbeat_ms.min(1_000)));
+        let all = least.into_iter().chain(cleaner.into_iter().filter(|_| self.is_wide));
+        all.map(|(key, value)| (key, value.to_string())).collect()
     }
 
     /// Returns the first settings of the group.
@@ -155,6 +164,31 @@ impl Options {
             expires: rng.chance(50),
             is_bounded: rng.chance(25),
             is_calm: self.faults.is_calm(),
+            ..JobsOptions::default()
         });
+    }
+
+    /// Gives the odd seeds leases, a store and further commands, from a random stream of their own.
+    pub(super) fn widen_jobs(&mut self, seed: u64) {
+        let Some(mut own) = self.jobs.filter(|_| seed % 2 == 1) else { return };
+        let rng = &mut SeededRng::new(!seed);
+        (own.is_wide, own.command_percent) = (true, 50);
+        // Each take has its own connections, and a store is swept often. Long runs would have too many events.
+        own.holders = if own.longest_ms < HOURS_MS { rng.pick(&[0, 1, 1, 2]) } else { 0 };
+        own.has_store = own.longest_ms < MINUTES_MS && rng.chance(35);
+        // One member stays, since only members bring a deleted group back.
+        own.workers = own.workers.saturating_sub(own.holders).max(1);
+        let (local_retention, drawn) = (("local.retention.ms", 1), self.draw_tiers(rng));
+        let tiered = TieredOptions { local_retention, cache_bytes: 1 << 20, toggles: false, ..drawn };
+        (self.jobs, self.tiered) = (Some(own), own.has_store.then_some(tiered));
+        // A new leader ends the locks of members, which a run without faults would report.
+        if !own.is_calm && self.cluster.brokers > 1 && rng.chance(60) {
+            self.cluster.moves_ms = own.unit_ms / 8;
+        }
+    }
+
+    /// Whether the checkers of tiered storage run. They need ledgers, which the topic of slow jobs lacks.
+    pub(crate) const fn checks_tiers(&self) -> bool {
+        self.tiered.is_some() && self.jobs.is_none()
     }
 }

@@ -17,6 +17,7 @@ mod sasl;
 mod security;
 mod seeker;
 mod share;
+mod single;
 mod wire;
 
 pub use admin::Admin;
@@ -35,6 +36,7 @@ pub(crate) use security::requests::text;
 pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
 pub use seeker::Seeker;
 pub use share::{ShareAdmin, SlowWorker, Worker};
+pub(crate) use single::Single;
 pub use wire::Wire;
 
 use std::collections::BTreeMap;

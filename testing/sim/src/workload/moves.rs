@@ -14,7 +14,7 @@ use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_support::SeededRng;
 use millrace_types::Instant;
 
-use crate::options::Options;
+use crate::options::{DEAD_LETTERS, JOBS, Options};
 
 /// The version of `ListPartitionReassignments` requests.
 pub(super) const LIST: i16 = 0;
@@ -41,7 +41,7 @@ pub(super) struct Moves {
     /// The brokers that hold replicas.
     brokers: Vec<i32>,
     fewest: u64,
-    /// The topics that exist for the whole run.
+    /// The topics that exist for the whole run, and those of a queue.
     topics: Vec<Topic>,
     /// Whether all reassignments are known to be finished: the run has none, or a listing after the fault phase was
     /// empty.
@@ -67,12 +67,14 @@ impl Moves {
         let offsets = topic(CONSUMER_OFFSETS, options.offsets_partitions, options.cluster.offsets_replicas);
         let state =
             options.exactly_once.as_ref().map(|_| topic(TRANSACTION_STATE, 1, options.cluster.offsets_replicas));
+        let queue = options.jobs.iter().flat_map(|own| [(JOBS, own.partitions.unsigned_abs()), (DEAD_LETTERS, 1)]);
+        let queue = queue.map(|(name, partitions)| topic(name, u64::from(partitions), options.cluster.brokers));
         Self {
             every: 2_000 * options.cluster.moves_ms,
             next: Instant::ZERO,
             brokers: brokers.filter_map(|at| i32::try_from(at + 1).ok()).collect(),
             fewest: options.moved_replicas_min(),
-            topics: topics.chain([offsets]).chain(state).collect(),
+            topics: topics.chain([offsets]).chain(state).chain(queue).collect(),
             settled: options.cluster.moves_ms == 0,
         }
     }

@@ -30,7 +30,7 @@ impl World {
             self.history.check(check(&image));
         }
         self.history.check(removed::check(&image, &self.ghosts));
-        if self.options.restore.is_none() {
+        if self.options.restore.is_none() && self.options.checks_tiers() {
             self.watch_folders(&image);
         }
         if image.membership().is_open() {

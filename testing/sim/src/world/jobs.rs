@@ -1,6 +1,9 @@
 //! The parts of a run that only slow jobs need: its clients, and the input of its checker.
 
+mod holder;
+mod letters;
 mod operator;
+mod queue;
 mod requests;
 
 use millrace_metadata::CONSUMER_OFFSETS;
@@ -8,6 +11,7 @@ use millrace_types::TopicPartition;
 
 use super::tasks::Owner;
 use super::{HEAL, Phase, World};
+use crate::invariant::jobs::{JobCase, Letter};
 use crate::ledger::{Batch, ShareChange};
 use crate::options::{DEAD_LETTERS, JOBS};
 use crate::workload::{SlowWorker, decode};
@@ -26,6 +30,10 @@ impl World {
             let rng = self.rng.split();
             self.seat_made(SlowWorker::new(self.now, &self.options, &own, rng));
         }
+        for number in 0..own.holders {
+            let task = holder::run(self.tasks.handle.clone(), own, number, self.rng.split());
+            self.tasks.handle.spawn(Owner::Run("a worker with leases"), task);
+        }
     }
 
     /// Passes a replica's newly committed records and its log start offset to the checker.
@@ -35,15 +43,22 @@ impl World {
         let (Some(topic), Some(view)) = (image.topic_by_id(partition.topic), process.view(partition).cloned()) else {
             return;
         };
+        let is_reassigned =
+            topic.assignment(partition.partition).is_some_and(|it| it.replicas.len() < self.brokers.len());
         for batch in self.newly_committed(&view) {
             if *topic.name == *CONSUMER_OFFSETS {
                 self.enter_job_states(&batch);
                 continue;
             }
             for record in &batch.records {
-                let Some(value) = record.value.as_deref().and_then(decode) else { continue };
+                let (job, letters) = (record.value.as_deref().and_then(decode), &mut self.history.jobs.letters);
+                if *topic.name == *DEAD_LETTERS {
+                    letters.open.insert((partition, record.offset), Letter { job, may_go: letters.is_exposed });
+                }
+                let Some(value) = job else { continue };
                 if *topic.name != *DEAD_LETTERS {
                     self.history.jobs.appended(value, partition, record.offset, self.now);
+                    self.history.jobs.cases.count(JobCase::Reassigned, is_reassigned);
                 } else if let Some(job) = self.history.jobs.all.get_mut(&value) {
                     job.past.has_letter = true;
                     job.note(self.now, "has a dead letter".to_owned());
@@ -55,6 +70,9 @@ impl World {
             let jobs = &mut self.history.jobs;
             let result = jobs.deleted(|job| job.partition == partition && job.offset < start, false, self.now);
             self.history.check(result);
+        } else if start > 0 {
+            let result = self.history.jobs.letters_deleted(|own, offset| own == partition && offset < start);
+            self.history.check(result);
         }
     }
 
@@ -63,6 +81,9 @@ impl World {
             if let ShareChange::Delivery(partition, state) = change
                 && self.newest.as_deref().is_some_and(|image| image.topic_by_id(partition.topic).is_some())
             {
+                // Only the group of the redrives has a state in the dead-letter topic.
+                let next = state.as_ref().map_or(0, |state| state.next);
+                self.history.jobs.letters.open.retain(|(own, offset), _| *own != partition || *offset >= next);
                 let result = self.history.jobs.commit(partition, state.as_ref(), self.now);
                 self.history.check(result);
             }
@@ -74,9 +95,10 @@ impl World {
         let Some(own) = self.options.jobs.filter(|_| self.phase != Phase::Setup) else { return };
         let (Some(image), jobs) = (self.newest.as_deref(), &mut self.history.jobs) else { return };
         let result = jobs.deleted(|job| image.topic_by_id(job.partition.topic).is_none(), true, self.now);
+        let result = result.and_then(|()| jobs.letters_deleted(|own, _| image.topic_by_id(own.topic).is_none()));
         let result = result.and_then(|()| jobs.check_waits(self.now));
-        // Unfinished jobs have a limit of their own, and the operator's steps take less than ten units.
-        if jobs.all.values().any(|job| job.state.is_some()) || self.micros() < 10_000 * own.unit_ms {
+        // Unfinished jobs have a limit of their own, and the operator's steps take less than 25 units.
+        if jobs.all.values().any(|job| job.state.is_some()) || self.micros() < 25_000 * own.unit_ms {
             self.deadline = self.micros() + HEAL;
         }
         self.history.check(result);

@@ -73,6 +73,7 @@ fn each_cause_is_named_alone_and_with_its_remedy() {
         (|it| (it.backlog.oldest, it.counts.idle_workers, it.counts.running) = (Some(1), 1, 0), "take none", "poll"),
         (|it| it.backlog.oldest = Some(1), "are busy", "Add workers"),
         (|it| it.partitions = 0, "was deleted", "queue create"),
+        (|it| it.facts.deleted = vec!["old".into()], "old were deleted", "share.topics=jobs"),
         (|it| it.facts.mirror = Some("jobs".into()), "is a mirror", "adopt promote jobs"),
         (|it| it.facts.letter_refusal = Some("the remedy".into()), "No dead letter", "the remedy"),
         (|it| it.facts.unbound = Some("jobs".into()), "Retention can delete", "queue alter"),

@@ -94,8 +94,8 @@ pub fn settle(caller: Caller, id: String, receipt: String, step: LeaseStep) -> R
         let mut answer = ask(&caller, &id, LeaseCall { holder, step, jobs: vec![(partition, offset)] }).await?;
         answer.0.pop().flatten().ok_or_else(|| {
             let text = format!(
-                "this receipt no longer holds job {offset} of {name}-{}: its lock has expired, or the job was \
-                 acknowledged or removed",
+                "this receipt no longer holds job {offset} of {name}-{}: its lock has expired, or the job is \
+                 dead, acknowledged or removed",
                 partition.partition
             );
             ServiceError::new(StatusCode::CONFLICT, "INVALID_RECORD_STATE", text)

@@ -6,17 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::SHARE_ORDERING;
+use millrace_metadata::config::{SHARE_ORDERING, SHARE_TOPICS};
 use millrace_node::group::{LeaseCall, LeaseStep};
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{ErrorCode, TopicPartition};
+use millrace_types::{ErrorCode, TopicId, TopicPartition};
 use tokio::sync::Semaphore;
 
 use super::fetch::{Acquired, Fetch, Source};
-use super::receipt::{Receipt, ask, no_queue, permit, require_read};
+use super::receipt::{Receipt, ask, permit, require_read};
 use crate::caller::Caller;
 use crate::capacity::{Purpose, RenderedBody};
 use crate::error::{Reply, ServiceError, StatusCode};
+use crate::groups::set_starts;
 use crate::lag::jobs::counts;
 use crate::records::{JobRecord, job_records};
 
@@ -85,19 +86,42 @@ async fn round(caller: &Caller, id: &str, asked: Take) -> Result<Option<Rendered
     Ok(body)
 }
 
-/// Returns the queue's topics that the caller may read. The group must have begun them, since the owner of any topic
-/// can name the queue. A queue of an older release is named by no topic.
+/// Returns the topics to fetch from. Like a share consumer, this creates the group if it is missing.
 async fn sources(caller: &Caller, id: &str) -> Result<Vec<Source>, ServiceError> {
-    let begun = counts(caller, id).await?.ok_or_else(|| no_queue(id))?;
-    let begun: BTreeSet<_> = begun.iter().map(|it| it.partition.topic).collect();
+    let counted = counts(caller, id).await?;
+    // The queue may have been deleted meanwhile.
+    permit(caller, id)?;
+    let sources = readable(caller, id, counted.iter().flatten().map(|it| it.partition.topic).collect())?;
+    // A conflict shows that another worker has been faster.
+    if counted.is_none()
+        && let Err(error) = set_starts(caller, id, &[]).await
+        && error.status() != StatusCode::CONFLICT
+    {
+        return Err(error);
+    }
+    Ok(sources)
+}
+
+/// Returns the queue's topics that the caller may read. The group must have begun or listed them, since the owner of any
+/// topic can name the queue. A queue of an older release is named by no topic.
+fn readable(caller: &Caller, id: &str, begun: BTreeSet<TopicId>) -> Result<Vec<Source>, ServiceError> {
     let image = caller.node.directory.image();
     let topics = begun.into_iter().filter_map(|topic| image.topic_by_id(topic));
     let (named, others): (Vec<_>, Vec<_>) = topics.partition(|it| it.settings.queues.iter().any(|it| &**it == id));
-    let topics = if named.is_empty() { others } else { named };
+    let mut topics = if named.is_empty() { others } else { named };
+    let listed = image.group_configs().get(id).and_then(|own| SHARE_TOPICS.set_in(own));
+    for name in listed.unwrap_or_else(|| Vec::from_iter(topics.is_empty().then(|| id.to_owned()))) {
+        // A link or a restore has yet to bring the state of the deliveries.
+        let topic = image.topic(&name).filter(|it| !it.is_mirror() && !image.tiering().is_restoring);
+        let topic = topic.filter(|it| topics.iter().all(|known| known.id != it.id));
+        topics.extend(topic);
+    }
     let readable = topics.iter().filter(|it| caller.may(Operation::Read, ResourceType::Topic, &it.name));
     let Some(first) = readable.clone().chain(&topics).next() else {
         let text = format!("queue {id} has no topic; `millrace queue create` gives it one");
-        return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, text));
+        // Workers end after a 404, but the topic may be created again or restored in a moment.
+        let code = ErrorCode::UnknownTopicOrPartition.name();
+        return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, &code, text));
     };
     require_read(caller, ResourceType::Topic, &first.name)?;
     let sources = readable.map(|it| Source {

@@ -1,6 +1,9 @@
 //! Stories about members and administrators.
 
-use millrace_types::ErrorCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_types::{ErrorCode, TopicId};
 
 use super::stage::{Metadata, Stage, offer};
 use crate::*;
@@ -25,18 +28,72 @@ fn every_partition_has_a_member_and_every_member_a_partition() {
     assert_eq!((stage.beat("b", 3), stage.shard.members()), (Err(ErrorCode::UnknownMemberId), 1));
 }
 
+fn join(group: &str) -> GroupRequest {
+    GroupRequest::ConsumerHeartbeat(Box::new(ConsumerHeartbeat {
+        group: group.into(),
+        rebalance_timeout: Some(Duration::ZERO),
+        topics: Some(vec!["t".into()]),
+        owned: Some(Default::default()),
+        ..Default::default()
+    }))
+}
+
+/// Metadata in which every group has the settings of a queue.
+#[derive(Debug)]
+struct Queues(Metadata);
+
+impl Catalog for Queues {
+    fn version(&self) -> i64 {
+        self.0.version()
+    }
+
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        self.0.topic(name)
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
+        self.0.topic_name(id)
+    }
+
+    fn topic_names(&self) -> Arc<[Arc<str>]> {
+        self.0.topic_names()
+    }
+
+    fn timing(&self, _group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
+        defaults
+    }
+
+    fn protects_jobs(&self, _group: &str) -> bool {
+        true
+    }
+}
+
+#[test]
+fn a_queue_without_a_group_keeps_its_id_and_an_older_consumer_group_goes_on() {
+    let mut stage = Stage::new(|_| {});
+    stage.ask(join("old"));
+    stage.shard.set_catalog(Arc::new(Queues(Metadata(6, 3))));
+    assert!(matches!(stage.ask(join("old")), GroupResponse::ConsumerHeartbeat(Ok(_))));
+    assert!(matches!(stage.ask(join("q")), GroupResponse::ConsumerHeartbeat(Err(_))));
+    let offset =
+        CommitOffset { partition: 0, offset: 1, leader_epoch: -1, metadata: "".into(), commit_timestamp: None };
+    stage.ask(GroupRequest::Commit(CommitOffsets {
+        group: "q".into(),
+        member_id: "".into(),
+        instance_id: None,
+        generation: -1,
+        retention: None,
+        knows_missing_group: true,
+        topics: vec![CommitTopic { name: "t".into(), partitions: vec![offset] }],
+    }));
+    let topics = Some(vec!["t".into()]);
+    let worker = ShareHeartbeat { group: "q".into(), member_id: "a".into(), topics, ..Default::default() };
+    assert!(matches!(stage.share(ShareRequest::Heartbeat(worker)), ShareResponse::Heartbeat(Ok(_))));
+}
+
 #[test]
 pub(super) fn a_group_id_has_one_type() {
     let mut stage = Stage::new(|_| {});
-    let join = |group: &str| {
-        GroupRequest::ConsumerHeartbeat(Box::new(ConsumerHeartbeat {
-            group: group.into(),
-            rebalance_timeout: Some(std::time::Duration::ZERO),
-            topics: Some(vec!["t".into()]),
-            owned: Some(Default::default()),
-            ..Default::default()
-        }))
-    };
     let GroupResponse::ConsumerHeartbeat(refused) = stage.ask(join("g")) else { panic!() };
     assert_eq!(refused.map_err(|refusal| refusal.error), Err(ErrorCode::GroupIdNotFound));
     stage.ask(join("other"));

@@ -38,6 +38,10 @@ impl Catalog for AdoptedTopic {
         Some(*self)
     }
 
+    fn import_floor(&self) -> u64 {
+        if self.is_mirror { 1 } else { 5 }
+    }
+
     fn topic_names(&self) -> Arc<[Arc<str>]> {
         ["t".into()].into()
     }
@@ -177,6 +181,39 @@ fn an_import_from_before_a_list_adds_no_offset() {
 }
 
 #[test]
+fn a_new_coordinator_adds_no_offset_from_below_the_floor_in_the_metadata() {
+    let mut stage = Stage::mirror();
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 0, 5)), [Err(ErrorCode::FencedStateEpoch); 2]);
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 1, 5)), [Ok((1, 0)); 2]);
+}
+
+#[test]
+fn a_new_coordinator_with_old_metadata_has_the_floor_from_its_log() {
+    let mut stage = Stage::mirror();
+    stage.reload(PROMOTED);
+    stage.log.clear();
+    assert!(stage.held(5).is_empty() && stage.held(6).is_empty());
+    let stored: Vec<_> = stage.log.iter().map(|one| [&one.key[..], one.value.as_deref().unwrap()].concat()).collect();
+    for _ in 0..2 {
+        stage.reload(MIRROR);
+        assert_eq!(stage.import("c", 4, 5), Err(ErrorCode::FencedStateEpoch));
+        stage.log.clear();
+        assert_eq!(stage.shard.checkpoint(&CheckpointCursor::default(), usize::MAX, &mut stage.log), None);
+    }
+    assert_eq!(stage.import("c", 5, 5), Ok((1, 0)));
+    assert_eq!(stored, [[3, 236, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0]]);
+}
+
+#[test]
+fn a_revived_offset_is_noticed() {
+    let scenarios: [(_, fn()); 2] = [
+        (Mutation::ImportBelowFloor, a_new_coordinator_adds_no_offset_from_below_the_floor_in_the_metadata),
+        (Mutation::ForgetImportFloor, a_new_coordinator_with_old_metadata_has_the_floor_from_its_log),
+    ];
+    assert_noticed("a_revived_offset_is_noticed", &scenarios);
+}
+
+#[test]
 fn an_open_transaction_keeps_its_offset() {
     for (outcome, afterwards) in [(TransactionOutcome::Commit, (0, 1)), (TransactionOutcome::Abort, (1, 0))] {
         let (mut stage, producer, flow) = (Stage::mirror(), Producer { id: 1, epoch: 0 }, TransactionFlow::V1);
@@ -266,4 +303,22 @@ fn an_import_over_a_commit_is_noticed() {
         "an_import_over_a_commit_is_noticed",
         &[(Mutation::ImportOverCommit, a_group_that_has_moved_here_is_not_rewound)],
     );
+}
+
+#[test]
+fn an_import_without_offsets_checks_the_kind_and_writes_nothing() {
+    let mut stage = Stage::mirror();
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 6, 10)), [Ok((1, 0)); 2]);
+    let before = (stage.log.len(), stage.shard.len());
+    for (group, expected) in [("c", [true, false]), ("g", [false, true]), ("new", [true, true])] {
+        let passes = [false, true].map(|is_share| {
+            let import = Import { epoch: 0, is_share, is_restore: false, offsets: [].into() };
+            matches!(stage.ask(GroupRequest::Import(group.into(), import)), GroupResponse::Import(_))
+        });
+        assert_eq!((passes, (stage.log.len(), stage.shard.len())), (expected, before), "{group}");
+    }
+    stage.config.pools.stored.sized(0);
+    let import = Import { epoch: 6, is_share: true, is_restore: false, offsets: [(PARTITION, (5, "".into()))].into() };
+    let response = stage.ask(GroupRequest::Import("new".into(), import));
+    assert!(matches!(response, GroupResponse::Import(_)), "a share group needs no room either");
 }

@@ -145,7 +145,9 @@ fn a_backlog_holds_for_the_log_of_the_leader_that_asks() {
     ];
     for (group, process, epochs, [start, next, between]) in cases {
         let (partition, leader_epoch) = (plain().partition, epochs[epochs.len() - 1].0);
-        let bytes = BacklogQuery { partition, leader_epoch, process, epochs: epochs.to_vec(), nonces: vec![] }.encode();
+        let bytes =
+            BacklogQuery { partition, leader_epoch, process, epochs: epochs.to_vec(), nonces: vec![], unread: [0; 3] }
+                .encode();
         assert!(ShareCall::decode(&bytes).is_err());
         let request = ShareRequest::Backlog(group.into(), Box::new(BacklogQuery::decode(&bytes).unwrap()));
         let ShareResponse::Backlog(found) = stage.share(request) else { panic!() };

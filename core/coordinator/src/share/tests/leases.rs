@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use millrace_types::Offset;
 
+use super::queues::Queue;
 use super::stage::{PARTITION, Stage, plain};
 use crate::LeaseStep::{Accept, Confirm, Reject, Release, Renew, Return};
 use crate::mutation::{Mutation, assert_noticed};
@@ -60,6 +61,8 @@ fn a_lease_outlasts_leader_and_coordinator_up_to_the_limit_and_then_touches_no_o
     stage.pass(100_000);
     assert_eq!([Accept, Accept, Renew].map(|step| call(stage, 3, step)), [Some(0), Some(0), None]);
     assert_eq!(stage.start(), 1);
+    stage.restart();
+    assert_eq!([3, 1].map(|holder| call(stage, holder, Accept)), [Some(0), None]);
 }
 
 #[test]
@@ -76,6 +79,19 @@ fn a_late_renewal_takes_its_job_out_of_the_back_off_but_not_past_the_limit() {
     assert_eq!(fetch(stage, 2, 2), [(1, 1, 1)]);
     stage.pass(10_000);
     assert_eq!(call(stage, 1, Renew), None);
+}
+
+#[test]
+fn the_acceptance_of_a_dead_job_is_refused_also_by_a_new_coordinator() {
+    let mut queue = Queue::paced([], |it| it.delivery_limit = 1);
+    fetch(&mut queue.stage, 1, 1);
+    call(&mut queue.stage, 1, Confirm);
+    queue.pass(100_000);
+    assert_eq!(queue.post(Ok(())).len(), 1);
+    for _ in 0..2 {
+        assert_eq!([Accept; 2].map(|step| call(&mut queue.stage, 1, step)), [None; 2]);
+        queue.stage.restart();
+    }
 }
 
 #[test]

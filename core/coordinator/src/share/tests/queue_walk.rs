@@ -114,10 +114,6 @@ pub(super) fn walk(seed: u64) {
     let is_ordered = seed & 1 == 0;
     let queue = Queue::paced([], |it| {
         (it.is_ordered, it.delivery_limit, it.max_locks) = (is_ordered, LIMIT as i16, 30);
-        if !is_ordered {
-            // The model takes no buffer from a stuck worker.
-            it.lock_duration = it.max_lock_duration;
-        }
     });
     let mut walk = Walk { queue, random: Random::new(seed), is_ordered, model: Vec::new() };
     walk.fetch("a");

@@ -76,6 +76,57 @@ fn delayed_jobs_without_memory_hold_up_no_other_and_come_on_time() {
 }
 
 #[test]
+fn the_surplus_of_an_ordered_queue_holds_up_only_its_own_keys() {
+    let jobs = (1..=5_000).map(|key| (key, 9_000)).chain([(5_000, 0), (5_001, 0)]);
+    let mut queue = Queue::paced(jobs, |it| it.is_ordered = true);
+    queue.stage.config.pools.delayed.sized(0);
+    assert_eq!(queue.round(ACCEPT, |_| 0), [5_001]);
+    assert_eq!((queue.counts().blocked, queue.counts().room), (1, DelayCapacity::Scarce));
+}
+
+#[test]
+fn delayed_jobs_beyond_the_reserve_become_surplus() {
+    let mut queue = Queue::paced(vec![(0, 900_000); 50_000], |_| {});
+    queue.stage.config.pools.delayed.sized(4 << 20);
+    assert_eq!(queue.fetch("a", 500), []);
+    queue.stage.config.pools.delayed.sized(0);
+    (0..30).for_each(|_| queue.pass(1_000));
+    queue.jobs.extend([(50_000, i64::MAX), (50_001, 0)].map(|(offset, due)| Job { offset, due, key: 0 }));
+    assert_eq!(queue.round(ACCEPT, |_| 0), [50_001]);
+    queue.stage.restart();
+    assert_eq!((queue.counts().delayed, queue.counts().room), (50_001, DelayCapacity::Scarce));
+}
+
+#[test]
+fn producers_are_refused_before_the_followers_of_a_reminder_stop_the_queue() {
+    let jobs = std::iter::once((1, 9_000)).chain(vec![(1, 0); 15_000]).chain([(2, 0)]);
+    let mut queue = Queue::paced(jobs, |it| it.is_ordered = true);
+    queue.stage.config.pools.delayed.sized(0);
+    assert_eq!((queue.round(ACCEPT, |_| 0), queue.counts().room), (vec![15_001], DelayCapacity::Full));
+}
+
+#[test]
+fn the_room_for_unread_jobs_is_kept_until_they_are_read_or_their_leader_is_silent() {
+    let mut queue = Queue::paced([], |it| it.is_ordered = true);
+    let pool = queue.stage.config.pools.delayed.sized(4 << 20);
+    assert_eq!(queue.fetch("a", 500), []);
+    let query = BacklogQuery {
+        partition: PARTITION,
+        leader_epoch: 1,
+        process: 1,
+        epochs: vec![],
+        nonces: vec![],
+        unread: [2_000, 0, 2_000],
+    };
+    queue.stage.share(ShareRequest::Backlog("g".into(), Box::new(BacklogQuery::decode(&query.encode()).unwrap())));
+    let kept = pool.used();
+    queue.jobs.extend((0..1_000).map(|offset| Job { offset, due: i64::MAX, key: 1 }));
+    assert_eq!((queue.fetch("a", 500), pool.used()), (vec![], kept));
+    queue.pass(10_000);
+    assert!((1..kept / 2).contains(&pool.used()));
+}
+
+#[test]
 fn a_back_off_ends_by_command_or_by_a_lower_setting() {
     let mut queue = Queue::paced([(0, 0)], |it| it.backoff = Duration::from_secs(3_600));
     assert_eq!(queue.round(RELEASE, |_| 0), [0]);

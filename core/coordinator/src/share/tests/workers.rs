@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::queues::Queue;
-use super::stage::{ACCEPT, RELEASE, TOPIC, offer, plain, thirty};
+use super::stage::{ACCEPT, PARTITION, RELEASE, TOPIC, offer, plain, thirty};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
@@ -177,9 +177,12 @@ fn the_buffer_of_a_stuck_worker_goes_singly_to_an_idle_one() {
     let mut queue = Queue::paced([(0, 0); 9], |_| {});
     queue.round(ACCEPT, |_| 1);
     assert_eq!(queue.fetch("a", 500).len(), 8);
-    queue.live(55);
+    queue.live(400);
     assert_eq!(queue.fetch("b", 500), [], "nobody was idle so far");
-    queue.live(5);
+    while queue.counts().free == 0 {
+        assert!(queue.fetch("b", 500).is_empty() && queue.counts().longest_run.as_secs() < 440);
+        queue.live(5);
+    }
     for offset in 2..5 {
         assert_eq!(queue.stage.fetch("b", 500, offer(0, 9, &[0..=3, 4..=8])), [(offset, offset, 1)]);
         queue.decide("b", offset, ACCEPT);
@@ -188,18 +191,99 @@ fn the_buffer_of_a_stuck_worker_goes_singly_to_an_idle_one() {
 }
 
 #[test]
-fn a_large_buffer_has_more_time() {
-    let mut queue = Queue::paced([(0, 0); 39], |_| {});
+fn a_buffer_has_five_minutes_and_a_second_for_each_job_also_at_a_new_coordinator() {
+    for (rounds, earlier, held, times) in [(1, 1, 8, 300..=335), (3, 73, 500, 550..=605)] {
+        for restarts in [false, true] {
+            let mut queue = Queue::paced(vec![(0, 0); earlier + held], |_| {});
+            assert_eq!((0..rounds).map(|_| queue.round(ACCEPT, |_| 1).len()).sum::<usize>(), earlier);
+            assert_eq!(queue.fetch("a", 500).len(), held);
+            if restarts {
+                queue.stage.restart();
+            }
+            let is_reclaimed = |_: &u32| {
+                queue.live(5);
+                !queue.fetch("b", 500).is_empty()
+            };
+            let seconds = (5..900).step_by(5).find(is_reclaimed);
+            assert!(seconds.is_some_and(|it| times.contains(&it)), "{seconds:?}");
+        }
+    }
+}
+
+#[test]
+fn jobs_of_three_minutes_after_quick_ones_run_once_if_each_is_acknowledged() {
+    let mut queue = Queue::paced([(0, 0); 9], |_| {});
     queue.round(ACCEPT, |_| 1);
     assert_eq!(queue.fetch("a", 500).len(), 8);
-    assert_eq!(queue.stage.acknowledge("a", &[(1, 8, ACCEPT)]), ErrorCode::None);
-    assert_eq!(queue.fetch("a", 500).len(), 30);
-    let is_reclaimed = |_: &u32| {
-        queue.live(5);
-        !queue.stage.fetch("b", 500, offer(0, 39, &[0..=8, 9..=38])).is_empty()
-    };
-    let seconds = (5..200).step_by(5).find(is_reclaimed);
-    assert!(matches!(seconds, Some(90..=120)), "{seconds:?}");
+    for offset in 1..9 {
+        for _ in 0..180 / 5 {
+            queue.live(5);
+            assert_eq!(queue.fetch("b", 500), []);
+        }
+        queue.decide("a", offset, ACCEPT);
+    }
+}
+
+#[test]
+fn a_hung_worker_without_a_buffer_holds_up_no_other_key() {
+    let mut queue = Queue::paced((1..5).map(|key| (key, 0)), |it| (it.is_ordered, it.max_jobs) = (true, 1));
+    queue.round(ACCEPT, |_| 1);
+    assert_eq!([500, 499].map(|max| queue.fetch("a", max)), [vec![1], vec![]]);
+    assert_eq!(queue.fetch("b", 500), [2]);
+}
+
+#[test]
+fn a_late_acceptance_either_stops_the_dead_letter_or_is_refused() {
+    let composed = DeadLetters { batch: Some((PARTITION, "batch".into(), vec![0])), problem: None }.encode();
+    for answered in 0..3 {
+        let mut queue = Queue::paced([(0, 0)], |it| it.delivery_limit = 1);
+        assert_eq!(queue.fetch("a", 500), [0]);
+        queue.pass(30_000);
+        let (mut has_letter, mut is_refused) = (false, false);
+        for step in 0..3 {
+            let call = queue.stage.shard.next_dead_letter_call();
+            if step == answered {
+                is_refused = queue.stage.acknowledge("a", &[(0, 0, ACCEPT)]) == ErrorCode::InvalidRecordState;
+            }
+            if let Some((token, _, call)) = call {
+                has_letter |= matches!(call, DeadLetterCall::Append(_));
+                queue.stage.run(|shard, now, out| shard.on_dead_letter_answer(now, token, Ok(composed.clone()), out));
+            }
+        }
+        assert_eq!((has_letter, is_refused, queue.stage.start()), (answered > 0, answered > 0, 1));
+    }
+}
+
+#[test]
+fn a_former_leader_relays_only_the_acceptances_of_former_deliveries() {
+    for (fetcher, start) in [(None, 1), (Some("b"), 1), (Some("a"), 0)] {
+        let mut queue = Queue::paced([(0, 0)], |_| {});
+        assert_eq!(queue.fetch("a", 500), [0]);
+        // In the last case, the new leader's log has another job at that offset.
+        queue.stage.epochs.push((2, start));
+        queue.stage.origin.process = 2;
+        if let Some(member) = fetcher {
+            assert_eq!(queue.fetch(member, 500).is_empty(), start == 1);
+        }
+        queue.stage.origin.process = 3;
+        let relayed = PartitionExchange::relayed(PARTITION, 2, vec![Acknowledgement { offsets: 0..=0, ack: ACCEPT }]);
+        let counts = queue.stage.call("a", 0, false, relayed).acknowledged == ErrorCode::None;
+        assert_eq!((counts, queue.stage.start()), (start == 1, start));
+    }
+}
+
+#[test]
+fn renewals_carry_a_job_to_the_new_leader() {
+    let mut queue = Queue::paced([(0, 0)], |_| {});
+    assert_eq!(queue.fetch("a", 500), [0]);
+    queue.stage.epochs.push((2, 1));
+    queue.stage.origin.connection += 1;
+    for _ in 0..5 {
+        queue.decide("a", 0, AckType::Renew);
+        assert_eq!(queue.fetch("a", 500), []);
+        queue.live(10);
+        assert_eq!(queue.fetch("b", 500), []);
+    }
 }
 
 #[test]

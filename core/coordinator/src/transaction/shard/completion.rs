@@ -77,7 +77,7 @@ impl TransactionShard {
             outcome,
             flow: stored.flow,
             coordinator_epoch: self.coordinator_epoch,
-            decided_at: Some(decided_at),
+            decided_at: Some((Offset::from(stored.cluster) << Marker::OFFSET_BITS) | decided_at),
         };
         for partition in &stored.partitions {
             self.markers.push(Arc::clone(id), partition.clone(), marker);

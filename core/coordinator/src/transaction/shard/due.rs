@@ -21,6 +21,9 @@ const MAX_PARKED: usize = 1_024;
 /// The interval at which a shard checks whether its clock is still in doubt.
 const DOUBT_CHECK: Duration = Duration::from_secs(10);
 
+/// The interval at which a shard checks whether an imported transaction has been carried.
+const IMPORT_CHECK: Duration = Duration::from_millis(500);
+
 /// A deadline of the shard.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
@@ -104,6 +107,7 @@ impl TransactionShard {
         }
         let (timer, certain) = (Timer::State(Arc::clone(id)), now.wall.saturating_sub(self.clock_doubt));
         let left = match stored.state {
+            TransactionState::Ongoing if stored.read.is_some() => IMPORT_CHECK,
             TransactionState::Ongoing => stored.time_to_timeout(certain),
             TransactionState::Prepare(_) => return self.timers.cancel(&timer),
             TransactionState::Empty | TransactionState::Complete(_) => {
@@ -120,7 +124,19 @@ impl TransactionShard {
             self.replace(now, id, None, out);
             return self.expire_histories(now, out);
         }
-        tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");
+        if stored.read.is_some() {
+            self.settle(now, id, out);
+            return self.schedule(now, id);
+        }
+        if stored.cluster == 0 {
+            tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");
+        } else {
+            tracing::warn!(
+                id = &**id,
+                timeout_ms = stored.timeout_ms,
+                "aborting a transaction of an adopted id that has timed out"
+            );
+        }
         let abort = stored.prepared(TransactionOutcome::Abort, stored.flow);
         // As in Kafka, a client of the new flow may acknowledge the abort and continue. One of the old flow is fenced.
         let continued = (stored.flow == TransactionFlow::V2).then(|| abort.clone().with_next_epoch(&*self.ids));

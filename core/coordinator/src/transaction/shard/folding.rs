@@ -158,7 +158,7 @@ impl TransactionShard {
         is_due.then_some(folded)
     }
 
-    /// Replaces or deletes an entry that has no open transaction.
+    /// Replaces or deletes an entry that has no open transaction, or only an imported one.
     pub(super) fn replace(&mut self, now: Now, id: &Arc<str>, stored: Option<TransactionMetadata>, out: &mut Out) {
         self.push_record(id, stored.as_ref(), out);
         self.connections.remove(id);

@@ -4,6 +4,7 @@ mod completion;
 mod due;
 mod folding;
 mod histories;
+mod imports;
 mod memory;
 mod requests;
 mod views;
@@ -61,6 +62,8 @@ pub struct TransactionShard {
     stamp: (u64, u64),
     /// The milliseconds by which the wall clock may be ahead.
     clock_doubt: i64,
+    /// The metadata epoch of the newest import since the load.
+    last_read: u64,
 }
 
 impl TransactionShard {
@@ -88,17 +91,13 @@ impl TransactionShard {
             paused_until: None,
             stamp: (0, 0),
             clock_doubt: 0,
+            last_read: 0,
         }
     }
 
     /// Takes over the clients' connections from the shard that ran on this broker until a reload.
     pub fn inherit(&mut self, previous: &mut Self) {
         self.connections = std::mem::take(&mut previous.connections);
-    }
-
-    /// Changes the limit of a record's size, key and value together.
-    pub fn set_max_record_bytes(&mut self, bytes: usize) {
-        self.config.max_record_bytes = bytes;
     }
 
     /// Applies the record at `offset` of the log. Only the last record of a key matters, so the log may be compacted.
@@ -131,7 +130,7 @@ impl TransactionShard {
                 self.undecided.push_back((self.written, Arc::clone(id)));
             }
         }
-        stored.updated = now.wall;
+        (stored.updated, stored.read) = (now.wall, None);
         self.push_record(id, Some(&stored), out);
         self.follow_producer(id, stored.producer.id, out);
         // The wall clock may have jumped since an open transaction began, so its monotonic deadline stays.

@@ -38,6 +38,9 @@ impl TransactionShard {
     /// Answers a new or a parked request, or parks it.
     pub(super) fn serve(&mut self, now: Now, waiting: ParkedRequest, out: &mut Out) {
         let token = waiting.token;
+        if self.awaits_promotion(now, &waiting.request, out) {
+            return out.reply(token, TransactionResponse::Failed(ErrorCode::ConcurrentTransactions));
+        }
         let (id, served) = match &waiting.request {
             TransactionRequest::Init(init) => (&init.id, self.init(now, init, out)),
             TransactionRequest::Add(add) => (&add.id, self.add(now, add, out)),
@@ -46,6 +49,10 @@ impl TransactionShard {
             TransactionRequest::Continue(add, open) => (&add.id, self.continue_inherited(now, add, open, out)),
             TransactionRequest::Find { producer, partition, inherited } => {
                 return out.reply(token, self.find(*producer, partition, inherited.as_ref()));
+            }
+            TransactionRequest::Import(import) => {
+                let response = self.import(now, import, out);
+                return out.reply(token, response);
             }
             TransactionRequest::Pause(time) => return out.reply(token, self.pause(now, *time)),
             TransactionRequest::Describe(id) => return out.reply(token, self.describe(id)),
@@ -72,7 +79,8 @@ impl TransactionShard {
         self.shrink_series(now, &init.id, out);
         let entry = self.state_of(&init.id, init.current, false).map(Cow::into_owned);
         if let Some(stored) = &entry {
-            let is_repeated = init.current.is_some() && init.current == stored.previous;
+            // An import only guesses the previous epoch, which may be that of a fenced producer.
+            let is_repeated = init.current.is_some() && init.current == stored.previous && stored.read.is_none();
             if !is_repeated && init.current.is_some_and(|current| stored.check(current).is_err()) {
                 return Err(ErrorCode::ProducerFenced);
             }
@@ -90,6 +98,8 @@ impl TransactionShard {
                 }
             }
         }
+        let entry = entry
+            .map(|last| TransactionMetadata { is_unproven: last.is_unproven || self.may_be_overtaken(&last), ..last });
         let next = TransactionMetadata::initialized(entry.as_ref(), init.current, init.timeout_ms, &*self.ids)?;
         self.check_record_size(&init.id, &next)?;
         self.admit(&init.id, &next, &init.client).map_err(|_| NO_ROOM)?;
@@ -211,6 +221,11 @@ impl TransactionShard {
         let producer = next.client();
         self.write(now, &end.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
+    }
+
+    /// Changes the limit of a record's size, key and value together.
+    pub fn set_max_record_bytes(&mut self, bytes: usize) {
+        self.config.max_record_bytes = bytes;
     }
 
     /// Checks that the state `next` of `id` fits into a record.

@@ -12,6 +12,8 @@ fn commit_in_progress() -> TransactionMetadata {
     TransactionMetadata {
         fold: None,
         is_unproven: false,
+        cluster: 0,
+        read: None,
         producer: Producer { id: 7, epoch: 3 },
         previous: None,
         next_id: None,

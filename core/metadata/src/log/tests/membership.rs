@@ -414,3 +414,14 @@ fn without_a_majority_a_command_fails_and_names_the_unreachable_acceptors() {
     fleet.pass(1);
     assert_eq!(code(&fleet.answer(ticket).unwrap()), None);
 }
+
+#[test]
+fn pairs_get_a_witness_when_a_third_broker_joins() {
+    use crate::command::{CreateTopics, NewTopic};
+    let mut fleet = Fleet::grown(2);
+    let topics = vec![NewTopic { partitions: 1, replication_factor: 2, ..NewTopic::with_defaults("t") }];
+    fleet.ask(1, Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+    fleet.start(broker(3), Members::joined());
+    fleet.pass(5);
+    assert_eq!(fleet.image(2).topic("t").unwrap().partitions[0].target_witness(), Some(BrokerId(3)));
+}

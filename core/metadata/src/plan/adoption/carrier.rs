@@ -2,7 +2,7 @@
 //!
 //! Each topic key belongs either to the link or to the operator, so neither undoes the other's changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::mirrors;
@@ -10,9 +10,10 @@ use super::own_settings::{of_link, replication_factor, why_own, with_own_keys};
 use crate::adoption::MirrorTopic;
 use crate::config::{
     CLEANUP_POLICY, DELETE_RETENTION_MS, DELIVERY_MODE, Key, MESSAGE_TIMESTAMP_TYPE, MIN_INSYNC_REPLICAS,
-    RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+    RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS, derived,
 };
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::Outcome;
 use crate::plan::create_topics::Draft;
 use crate::plan::edit::Configs;
@@ -81,6 +82,26 @@ impl<'a> SettingsCopier<'a> {
             carried.configs.insert(MESSAGE_TIMESTAMP_TYPE.name.to_owned(), "CreateTime".to_owned());
         }
         carried
+    }
+
+    /// Lets the mirror show the same keys as set as the source does, where they are the topic's `own`. The other
+    /// `carried` values become derived.
+    pub fn keep_sources(&self, carried: &mut CopiedSettings, own: &BTreeSet<String>) {
+        if !self.image.membership().supports(Feature::DerivedSettings) {
+            return;
+        }
+        for key in own {
+            // A key of the link that is neither carried nor left out has its default.
+            if why_own(key).is_none()
+                && carried.left_out.iter().all(|one| one.key != *key)
+                && let Some((_, Some(default))) = self.keys.get(key.as_str())
+                && !default.is_empty()
+            {
+                carried.configs.entry(key.clone()).or_insert_with(|| default.clone());
+            }
+        }
+        let others = carried.configs.keys().filter(|key| !own.contains(*key)).cloned().collect();
+        derived::mark(&mut carried.configs, others);
     }
 
     fn sort(&self, mirror: Option<&Topic>, key: &str, value: &str, carried: &mut CopiedSettings) {

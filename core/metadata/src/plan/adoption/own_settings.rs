@@ -1,6 +1,6 @@
 //! The settings of a mirror that this cluster decides: the operator's keys, and the number of replicas (rule E9).
 
-use crate::config::{DEFAULT_REPLICATION_FACTOR, PREALLOCATE, UNCLEAN_RECOVERY_STRATEGY};
+use crate::config::{DEFAULT_REPLICATION_FACTOR, PREALLOCATE, UNCLEAN_RECOVERY_STRATEGY, derived};
 use crate::image::Image;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::edit::Configs;
@@ -30,7 +30,10 @@ pub(super) fn with_own_keys(carried: &Configs, topic: Option<&Topic>) -> Configs
 /// Refuses a client's `new` overrides of a mirror if they change a key of the link.
 pub(in crate::plan) fn check_own_keys(image: &Image, topic: &Topic, new: &Configs) -> Outcome<()> {
     let old = &topic.overrides;
-    match of_link(new).chain(of_link(old)).find(|(key, _)| old.get(*key) != new.get(*key)) {
+    match of_link(new)
+        .chain(of_link(old))
+        .find(|(key, _)| key.as_str() != derived::ENTRY && old.get(*key) != new.get(*key))
+    {
         Some((key, _)) if topic.is_mirror() => {
             let ItemError { code, message } = image.mirror_refusal(topic);
             Err(ItemError::new(code, format!("{key} follows the source. {message}")))

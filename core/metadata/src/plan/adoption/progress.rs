@@ -6,9 +6,13 @@ use std::ops::Range;
 use millrace_types::{ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::{conflict, invalid};
-use crate::adoption::{Adopted, AdoptionChange, FenceAcl, FenceOwner, Promotion, Returned, Stop, TopicUpdate};
+use crate::adoption::{
+    Adopted, AdoptionChange, Carried, FenceAcl, FenceOwner, ImportedIds, Promotion, ReturnStage, Returned, Stop,
+    TopicUpdate,
+};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::{ItemError, Outcome};
 
 pub(super) fn copied(image: &Image, topics: Vec<TopicId>) -> Vec<Change> {
@@ -85,7 +89,56 @@ pub(super) fn returned(image: &Image, partitions: Vec<(TopicPartition, Returned)
     })
 }
 
+pub(super) fn stage(image: &Image, topics: Vec<TopicId>, stage: ReturnStage) -> Vec<Change> {
+    update(image, topics.into_iter().map(|id| (id, ())), |known, ()| {
+        let has_fence = known.fence.contains(&FenceAcl::DenyWrite) || known.return_stage == Some(ReturnStage::Unfenced);
+        let stage = if stage == ReturnStage::Begun && has_fence { ReturnStage::Unfenced } else { stage };
+        let is_new = known.return_stage.is_none_or(|old| old != stage && old != ReturnStage::Done);
+        (known.promotion.is_some() && is_new).then_some(TopicUpdate::Stage(stage))
+    })
+}
+
+/// Marks the topics that an earlier link to this cluster has promoted. A returned one has taken writes again since the
+/// end of that link, and the new link must stop the producers of neither cluster.
+pub(super) fn relink(image: &Image, cluster_id: &str) -> Vec<Change> {
+    if image.link().is_some() || !image.membership().supports(Feature::ReturnStages) {
+        return Vec::new();
+    }
+    update(image, image.topics().map(|topic| (topic.id, topic.settings.compact)), |known, is_compacted| {
+        let matters = is_compacted || matches!(known.return_stage, Some(ReturnStage::Done | ReturnStage::Unfenced));
+        (matters && known.promotion.is_some() && known.source_cluster == cluster_id)
+            .then_some(TopicUpdate::Stage(ReturnStage::Relinked))
+    })
+}
+
+/// The source's ids have not been read, so earlier imports of them may be outdated (rule E17).
 pub(super) fn promote(image: &Image, topics: Vec<TopicId>, promotion: Promotion) -> Outcome<Vec<Change>> {
+    let mut changes = order(image, topics, promotion)?;
+    if !changes.is_empty() && image.membership().supports(Feature::CarriedTransactions) {
+        let ids = ImportedIds { void: image.epoch(), ..image.adoption.imported_ids };
+        changes.push(Change::Adoption(AdoptionChange::SetImportedIds(ids)));
+    }
+    Ok(changes)
+}
+
+pub(super) fn carry(
+    image: &Image,
+    topics: Vec<(TopicId, Vec<Carried>)>,
+    promotion: Promotion,
+    read: u64,
+) -> Outcome<Vec<Change>> {
+    let mut changes = order(image, topics.iter().map(|(id, _)| *id).collect(), promotion)?;
+    changes.extend(update(image, topics, |known, open| {
+        (known.promotion.is_none() && !open.is_empty()).then_some(TopicUpdate::Carry(open))
+    }));
+    if read > image.adoption.imported_ids.valid {
+        let ids = ImportedIds { valid: read, ..image.adoption.imported_ids };
+        changes.push(Change::Adoption(AdoptionChange::SetImportedIds(ids)));
+    }
+    Ok(changes)
+}
+
+fn order(image: &Image, topics: Vec<TopicId>, promotion: Promotion) -> Outcome<Vec<Change>> {
     for id in &topics {
         let deleted = || ItemError::new(ErrorCode::UnknownTopicId, format!("The topic {id} was deleted or recopied."));
         let topic = image.topic_by_id(*id).ok_or_else(deleted)?;

@@ -4,12 +4,12 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use crate::apply::apply_change;
-use crate::config::WitnessPlacement;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{Ended, MembershipChange, MembershipResult, Operation, OperationKind};
 use crate::moves::{capacity, may_lower};
 use crate::outcome::{CommandResult, ItemError, Outcome};
+use crate::placement::may_share_data_brokers;
 use crate::plan::CommandPlan;
 use crate::topic::{Assignment, Topic};
 
@@ -185,8 +185,12 @@ fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Out
         );
         return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));
     }
+    // A witness that the operator has not asked for prevents neither a decommission nor a heal.
+    if holds_data && image.defaults().witness_placement.is_none() {
+        return Ok(());
+    }
     let has_dedicated = image.staying_brokers().any(|broker| !broker.holds_data());
-    let shares = image.defaults().witness_placement == WitnessPlacement::Any;
+    let shares = may_share_data_brokers(image);
     let loses_witness = |topic: &Topic, known: &Assignment| {
         let has_spare = has_dedicated || (shares && brokers > known.target_replicas().len());
         known.target_witness() == Some(subject) && !has_spare && !may_lower(kind, topic)

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use millrace_types::acl::{Acl, AclFilter, CLUSTER, ResourceType};
 
 use super::{MAX_TEXT_LEN, Plan, change, invalid, over_limit};
+use crate::image::Image;
 use crate::outcome::Outcome;
-use crate::security::{Acls, MAX_ITEMS, Security, SecurityChange, SecurityResult, canonical_host};
+use crate::security::{Acls, MAX_ITEMS, SecurityChange, SecurityResult, canonical_host, stored_host};
 
 /// The most ACLs of a cluster.
 const MAX_ACLS: usize = 200_000;
@@ -15,12 +16,13 @@ const MAX_TEXT_BYTES: usize = 24 << 20;
 /// The most ACLs that the filters of one request may examine. Other changes of the metadata wait in the meantime.
 const MAX_EXAMINED: usize = 10 * MAX_ACLS;
 
-pub(super) fn create(security: &Security, acls: Vec<Acl>) -> Plan {
+pub(super) fn create(image: &Image, acls: Vec<Acl>) -> Plan {
+    let security = image.security();
     let (known, mut added, mut claimed) = (security.acls(), BTreeSet::new(), BTreeSet::new());
     let mut text_bytes = known.text_bytes();
     let mut add = |acl: Acl| {
         check(&acl)?;
-        let acl = Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
+        let acl = Acl { host: stored_host(image.membership(), &acl.host), ..acl };
         // An operator who creates a copied ACL again takes it from the link.
         if security.is_copied_acl(&acl) {
             return Ok(claimed.insert(acl));
@@ -68,7 +70,7 @@ pub(super) fn delete(known: &Acls, filters: Vec<AclFilter>) -> Plan {
             if examined > MAX_EXAMINED {
                 return invalid("The filters search too many ACLs; split the request");
             }
-            if filter.matches(acl) {
+            if Acls::selects(&filter, acl) {
                 selected.push(acl);
             }
             if reported + selected.len() > MAX_ITEMS {

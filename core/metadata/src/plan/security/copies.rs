@@ -18,7 +18,7 @@ pub(in crate::plan) fn copy_acls(
     let security = image.security();
     let name = |acl: &Acl| format!("ACL of {} on {} {}", acl.principal, acl.resource_type, acl.resource_name);
     let names = add.iter().map(name).collect();
-    let added = accepted(acls::create(security, add), names, refused).filter_map(|planned| {
+    let added = accepted(acls::create(image, add), names, refused).filter_map(|planned| {
         let SecurityChange::AddAcls(acls) = planned else { return None };
         change(acls.into_iter().filter(|acl| !security.acls().contains(acl)), SecurityChange::CopyAcls)
     });
@@ -36,7 +36,7 @@ pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &
     let is_due = |quota: &Quota| {
         security.quotas_of(&quota.entity).is_none_or(|known| known != quota && security.is_copied_quota(&quota.entity))
     };
-    let plan = quotas::alter(security, wanted.into_iter().map(replace).collect(), false);
+    let plan = quotas::alter(image, wanted.into_iter().map(replace).collect(), false);
     let set = accepted(plan, names, refused).filter_map(|planned| {
         let SecurityChange::SetQuotas(quotas) = planned else { return None };
         change(quotas.into_iter().filter(is_due), SecurityChange::CopyQuotas)

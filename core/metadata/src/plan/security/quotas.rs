@@ -3,26 +3,29 @@
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 
 use super::{MAX_TEXT_LEN, Plan, change, invalid, over_limit};
+use crate::image::Image;
 use crate::outcome::Outcome;
 use crate::plan::duplicates;
-use crate::security::{Quota, QuotaChange, Rate, Security, SecurityChange, SecurityResult, ip_address};
+use crate::security::{
+    Quota, QuotaChange, Rate, SecurityChange, SecurityResult, canonical_entity, ip_address, stored_host,
+};
 
 /// The most entities with quotas in a cluster.
 const MAX_ENTITIES: usize = 20_000;
 
-pub(super) fn alter(security: &Security, mut entities: Vec<QuotaChange>, validate_only: bool) -> Plan {
+pub(super) fn alter(image: &Image, mut entities: Vec<QuotaChange>, validate_only: bool) -> Plan {
     for QuotaChange { entity, .. } in &mut entities {
-        if let Some(EntityName::Named(ip)) = &mut entity.ip
-            && let Some(address) = ip_address(ip)
-        {
-            *ip = address.to_string();
+        if let Some(EntityName::Named(ip)) = &mut entity.ip {
+            *ip = stored_host(image.membership(), ip);
         }
     }
-    let twice = duplicates(entities.iter().map(|change| &change.entity));
+    let security = image.security();
+    let named: Vec<QuotaEntity> = entities.iter().map(|change| canonical_entity(&change.entity)).collect();
+    let twice = duplicates(named.iter());
     let mut set = Vec::new();
     let mut count = security.quota_count();
     let mut alter_one = |change: &QuotaChange| {
-        if twice.contains(&change.entity) {
+        if twice.contains(&canonical_entity(&change.entity)) {
             return invalid("An entity must appear at most once in a request");
         }
         let known = security.quotas_of(&change.entity);

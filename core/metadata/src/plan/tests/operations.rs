@@ -28,7 +28,7 @@ fn cluster(brokers: i32, partitions: i32, replicas: i16) -> Cluster {
 }
 
 impl Cluster {
-    fn operate(&mut self, command: MembershipCommand) -> Outcome<MembershipResult> {
+    pub(super) fn operate(&mut self, command: MembershipCommand) -> Outcome<MembershipResult> {
         match self.run(Command::Membership(command)) {
             CommandResult::Membership(result) => Ok(result),
             CommandResult::Failed(error) => Err(error),
@@ -43,11 +43,11 @@ impl Cluster {
         }
     }
 
-    fn assignments(&self, name: &str) -> Vec<Assignment> {
+    pub(super) fn assignments(&self, name: &str) -> Vec<Assignment> {
         self.image.topic(name).unwrap().partitions.clone()
     }
 
-    fn planned(&self, number: u64, absent: UnreachableBrokers) -> Vec<Move> {
+    pub(super) fn planned(&self, number: u64, absent: UnreachableBrokers) -> Vec<Move> {
         let operation = self.image.membership().operations[&number].clone();
         let levels = operation.kind.leaving().is_none();
         let mut planner = Planner::new(self.image.clone().into(), operation, absent, levels);
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Ends all reassignments, as the leaders of the partitions would.
-    fn reach_targets(&mut self) {
+    pub(super) fn reach_targets(&mut self) {
         let image = self.image.clone();
         for (partition, _, known) in moving(&image) {
             let voters = known.target_hosts().map(|id| (id, image.broker(id).unwrap().directory)).collect();

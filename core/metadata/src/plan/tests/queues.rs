@@ -36,7 +36,7 @@ fn stakes_of(image: &Image, name: &str, request: &str) -> Vec<Stake> {
     let first = TopicPartition::new(topic.id, 0);
     match request {
         "add partitions" => stakes::of_growth(image, topic),
-        "delete the topic" => stakes::of_deletion(image, topic, Place::Topic(topic.id)),
+        "delete the topic" => stakes::of_topic_deletion(image, topic),
         "delete records" => stakes::of_deletion(image, topic, Place::Below(first, 5)),
         "move offsets" => stakes::of_start(image, name, first, 5),
         "delete offsets" => stakes::of_forgetting(image, name, Place::Topic(topic.id)),
@@ -53,11 +53,12 @@ fn each_harmful_change_is_guarded_unless_it_is_forced() {
     configure(&mut cluster, "dlq.g", "errors.deadletterqueue.group.enable=true remote.storage.enable=true");
     configure(&mut cluster, "g", "share.ordering=key errors.deadletterqueue.topic.name=dlq.g");
     configure(&mut cluster, "g", "share.auto.offset.reset=earliest share.isolation.level=read_committed");
-    let list: [(&str, &[Jobs], &[&str]); 13] = [
+    let list: [(&str, &[Jobs], &[&str]); 14] = [
         ("t", &[Jobs::Unfinished], &["add partitions", "delete the topic", "delete records"]),
         ("t", &[Jobs::Unfinished], &["delivery.mode=immediate", "queue.names=", UNTIER]),
         ("t", &[], &["retention.ms=1000", "queue.names=g", "delivery.mode=immediate queue.guard.enable=false"]),
-        ("dlq.g", &[Jobs::Dead], &["delete the topic", "delete records", UNTIER, "retention.ms=1000"]),
+        ("dlq.g", &[Jobs::Dead, Jobs::Active], &["delete the topic"]),
+        ("dlq.g", &[Jobs::Dead], &["delete records", UNTIER, "retention.ms=1000"]),
         ("dlq.g", &[Jobs::Dead], &["retention.bytes=1000000", "errors.deadletterqueue.group.enable=false"]),
         ("dlq.g", &[], &["add partitions", "retention.ms=-1"]),
         ("g", &[Jobs::Unfinished], &["", "share.ordering=none"]),
@@ -130,5 +131,23 @@ fn dead_letters_inherit_no_limit_by_size() {
     for (pair, limit) in [("errors.deadletterqueue.group.enable=true", -1), ("retention.bytes=9000", 9_000)] {
         configure(&mut cluster, "t", pair);
         assert_eq!(cluster.image.topic("t").unwrap().settings.retention_bytes, limit);
+    }
+}
+
+#[test]
+fn a_lower_default_of_retention_is_guarded_while_dead_letters_inherit_it() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    configure(&mut cluster, "g", "share.ordering=key errors.deadletterqueue.topic.name=t");
+    for (own, default, expected) in [
+        ("errors.deadletterqueue.group.enable=true", "log.retention.ms=1000", 1),
+        ("queue.guard.enable=false", "log.retention.ms=1000", 0),
+        ("queue.guard.enable=true", "log.retention.ms=-1 log.retention.bytes=1000", 0),
+        ("retention.ms=5000", "log.retention.ms=1000", 0),
+    ] {
+        configure(&mut cluster, "t", own);
+        for id in [None, Some(cluster.image.topic("t").unwrap().assignment(0).unwrap().replicas[0])] {
+            let change = ResourceChange { resource: ConfigResource::Broker(id), ..change("t", default) };
+            assert_eq!(stakes::of_settings(&cluster.image, &change).len(), expected, "{own}, {default}, {id:?}");
+        }
     }
 }

@@ -253,3 +253,22 @@ fn a_request_neither_stores_nor_repeats_a_secret() {
         }
     }
 }
+
+#[test]
+fn an_address_keeps_its_spelling_only_after_the_finalization() {
+    let (mut image, java) = (image(1, &[]), "0:0:0:0:0:0:0:1");
+    let from = |name, host: &str| Acl { host: host.to_owned(), ..read(name) };
+    for (level, stored) in [(3, "::1"), (FEATURE_LEVEL, java)] {
+        apply(&mut image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))])).unwrap();
+        let rate = |ip| quota(["-", "-", ip], QuotaKey::ConnectionCreationRate, Some(5.0));
+        run(&mut image, SecurityCommand::CreateAcls(vec![from("t", java), from("u", java)]));
+        run(&mut image, quotas(vec![rate(java)]));
+        assert!(image.security().acls().contains(&from("t", stored)));
+        assert!(image.security().quotas().map(|one| &one.entity).eq([&rate(stored).entity]));
+    }
+    for (name, left) in [("t", 2), ("u", 0)] {
+        run(&mut image, SecurityCommand::DeleteAcls(vec![from(name, "0::1").into()]));
+        assert_eq!(image.security().acls().count(), left, "a revocation takes all spellings");
+    }
+    assert_eq!(*image.security().acls(), crate::security::Acls::default());
+}

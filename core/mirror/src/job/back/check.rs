@@ -1,15 +1,20 @@
 //! The conditions of a return, and the point from which each partition goes on.
 
-use millrace_metadata::adoption::Returned;
-use millrace_types::Offset;
+use std::ops::Range;
 
-use crate::error::{Error, Result};
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::adoption::{ReturnStage, Returned};
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, Offset};
+
+use super::carried::Owed;
+use crate::error::{Error, Result, some_of};
 use crate::fetcher::batches::is_sources_own;
 use crate::job::context::{Partition, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
 use crate::readiness::{CheckResults, Condition};
-use crate::source::{self, End};
+use crate::source::{self, End, Group};
 
 pub(super) fn refuse(conditions: Vec<String>) -> Result<()> {
     if conditions.is_empty() { Ok(()) } else { Err(Error::Refused(conditions)) }
@@ -43,6 +48,46 @@ pub(super) async fn clients(
     Ok(stable)
 }
 
+/// Returns the source's groups. Refuses if a transaction holds their offsets, since its commit would replace ours.
+pub(super) async fn their_groups(theirs: &Side<'_>, topics: &[&str]) -> Result<Vec<Group>> {
+    let job = theirs.job;
+    // A transaction that is about to end gets the time for its markers.
+    let deadline = job.here.now().instant.after(job.timing.retry_budget / 2);
+    let is_held =
+        |error: &Error| matches!(error, Error::Source(it) if it.code() == Some(ErrorCode::UnstableOffsetCommit));
+    let read = theirs.retry(async || {
+        let (groups, errors) = source::groups(theirs.brokers, &theirs.cluster(), topics).await;
+        match errors.into_iter().next() {
+            Some(error) if !is_held(&error) || job.here.now().instant < deadline => Err(error),
+            held => Ok((groups, held)),
+        }
+    });
+    let (groups, held) = read.await?;
+    let Some(error) = held else { return Ok(groups) };
+    let mut open =
+        source::described_ids(theirs.brokers, &theirs.cluster(), &["Ongoing"]).await.unwrap_or_default().states;
+    open.retain(|_, one| one.topics.iter().any(|(name, _)| &**name == CONSUMER_OFFSETS));
+    let ids: Vec<_> = open.iter().map(|(id, one)| format!("id {id} (timeout {} ms)", one.timeout_ms)).collect();
+    let mut lines = vec![format!("a transaction is open at the source: {error}")];
+    lines.extend((!ids.is_empty()).then(|| format!("open there with offsets: {}", some_of(&ids))));
+    lines.push("wait for its timeout, or start a producer with its id there, and return again".to_owned());
+    Err(Error::Refused(lines))
+}
+
+/// Describes the partition if compaction may have removed tombstones among `offsets`, while no link kept them.
+#[mutation(ReturnWithoutTombstones => Ok(None))]
+pub(super) async fn lost_deletions(
+    ours: &Side<'_>,
+    partition: Partition<'_>,
+    offsets: Range<Offset>,
+) -> Result<Option<String>> {
+    let is_relinked = partition.topic.adopted.as_ref().is_some_and(|it| it.return_stage == Some(ReturnStage::Relinked));
+    let has_holes = is_relinked && !Reader::new(ours, partition, offsets, End::Stable).visit(|_, _| {}).await?;
+    Ok(has_holes.then(|| {
+        format!("{partition} may have lost tombstones without a link, so deleted keys may live on at the source")
+    }))
+}
+
 /// Returns the progress that the metadata have.
 pub(super) fn noted(partition: Partition<'_>) -> Option<Returned> {
     partition.topic.adopted.as_ref()?.returned.get(&partition.number).copied()
@@ -52,11 +97,12 @@ pub(super) fn noted(partition: Partition<'_>) -> Option<Returned> {
 pub(super) async fn progress(
     theirs: &Side<'_>,
     partition: Partition<'_>,
-    cut: Offset,
+    owed: &Owed<'_>,
     end: Offset,
     checks: &mut CheckResults<'_>,
 ) -> Result<Returned> {
-    let note = noted(partition).unwrap_or_else(|| Returned { upto: cut, source_end: cut, ..Returned::default() });
+    let note =
+        noted(partition).unwrap_or_else(|| Returned { upto: owed.from, source_end: owed.cut, ..Returned::default() });
     if end == note.source_end {
         return Ok(Returned { sending: None, ..note });
     }
@@ -66,7 +112,7 @@ pub(super) async fn progress(
             return Ok(Returned { upto, source_end, sending: None, ..note });
         }
     }
-    let expected = if note.source_end == cut { "the cut" } else { "the end of the returned records" };
+    let expected = if note.source_end == owed.cut { "the cut" } else { "the end of the returned records" };
     let ends = format!("ends at offset {end}, and {expected} is {}", note.source_end);
     if end < note.source_end {
         return Err(Error::refused(format!("{partition}: the source has lost records: it {ends}")));

@@ -79,7 +79,7 @@ async fn translate(
         (expected, next) = (offset + 1, next + 1);
     });
     visited.await?;
-    if next != note.source_end {
+    if next != note.source_end || note.upto < cut {
         return Ok(None);
     }
     steps.push((note.upto, note.source_end));

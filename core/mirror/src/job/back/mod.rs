@@ -4,6 +4,7 @@
 //! tells a later run where to go on, whatever compaction or retention has done meanwhile. All runs write with one
 //! producer id, and `sequence = source offset - cut`, so the source drops the late batch of a run that was killed.
 
+mod carried;
 mod check;
 mod deliveries;
 mod offsets;

@@ -8,22 +8,24 @@ use kafka_protocol::messages::InitProducerIdRequest;
 use millrace_ask::together;
 use millrace_client::core::raw::Target;
 use millrace_coordinator::Deliveries;
-use millrace_metadata::adoption::{AdoptionCommand, Returned};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, ReturnStage, Returned};
 use millrace_metadata::config::{MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE};
 use millrace_metadata::is_internal;
 use millrace_mutation::mutation;
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, ProducerId};
+use millrace_types::{ErrorCode, ProducerId, TopicId};
 
+use super::carried::{self, Owed};
 use super::check::{self, noted, refuse};
 use super::stream::Stream;
 use super::{deliveries, offsets, settings};
-use crate::change::propose;
+use crate::change::{propose, propose_if_supported};
 use crate::error::{Error, Result, some_of};
+use crate::fence::{lift_fence, restore_fence};
 use crate::job::context::{Job, Kind, Partition, Progress, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
-use crate::promotion::{fences_of_deleted, lift_fence};
+use crate::promotion::fences_of_deleted;
 use crate::readiness::records::span;
 use crate::readiness::{CheckResults, Condition, Step};
 use crate::source::{self, End, Group, ask};
@@ -33,17 +35,31 @@ const MAX_CONCURRENCY: usize = 24;
 
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Brings the committed records above the cuts, and the offsets of groups, back to the source: for the named topics, or
+/// Brings the committed records that the source lacks, and the offsets of groups, back to it: for the named topics, or
 /// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
 pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let mut checks = CheckResults::new(Step::Return, job.waived);
-        let result = run(job, topics, &mut checks).await;
-        job.conclude(&checks).and(result)
+        let mut lifted = Vec::new();
+        let result = run(job, topics, &mut checks, &mut lifted).await;
+        let result = job.conclude(&checks).and(result);
+        if result.is_err()
+            && !lifted.is_empty()
+            && let Err(error) = restore_fence(job.source, job.here, job.timing, &lifted).await
+        {
+            job.warn("the source may have no fence until the return is finished", &error.to_string());
+        }
+        result
     })
 }
 
-async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<'_>) -> Result<()> {
+/// `lifted` gets the topics whose fence this run lifts.
+async fn run(
+    job: Job<'_>,
+    topics: Option<&[String]>,
+    checks: &mut CheckResults<'_>,
+    lifted: &mut Vec<TopicId>,
+) -> Result<()> {
     let (image, topics_are_all) = (job.here.image(), topics.is_none());
     let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
     let own = image.topics().filter(|topic| topics.is_none() && topic.adopted.is_none() && !is_internal(&topic.name));
@@ -52,17 +68,20 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<
     refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
 
     let ends = check::clients(ours, &partitions, checks).await?;
+    let transactions = carried::settle(sides, &partitions, checks).await?;
     let starts = ours.ends(&partitions, End::Start).await?;
     let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
     let (limits, old) = batch_limits(theirs, &topics).await?;
     let mut streams = Vec::new();
     for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
-        let note = check::progress(theirs, partition, cut, their_ends[at], checks).await?;
+        let owed = Owed::read(ours, partition, transactions[at].clone(), cut, ends[at], checks).await?;
+        let note = check::progress(theirs, partition, &owed, their_ends[at], checks).await?;
         let deleted = Some(note.upto..starts[at]).filter(|deleted| !deleted.is_empty());
         checks.add(Condition::Gaps, deleted.map(|deleted| format!("{partition} has lost {} here", span(&deleted))));
+        checks.add(Condition::Gaps, check::lost_deletions(ours, partition, note.upto.max(starts[at])..ends[at]).await?);
         let reader = Reader::new(ours, partition, note.upto.max(starts[at])..ends[at], End::Stable);
         let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
-        streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
+        streams.push(Stream { sides, partition, owed, note, reader, batch_bytes, waiting: vec![], due: vec![] });
     }
     let unwritable = streams.iter().filter(|stream| stream.left() > 0 && old.contains(&*stream.partition.topic.name));
     checks.add(Condition::Formats, unwritable.map(|stream| stream.partition.to_string()));
@@ -71,16 +90,19 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<
     }
     checks.conclude()?;
     let groups = ours.groups(&topics).await?;
-    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?, checks).await?;
+    begin(theirs, &mut streams, &groups, &check::their_groups(theirs, &topics).await?, checks).await?;
 
-    // The first note ends the watch for stray writes.
+    set_stage(ours, &partitions, ReturnStage::Begun).await?;
     let fresh = streams.iter().filter(|stream| {
         noted(stream.partition)
             .is_none_or(|old| (old.upto, old.source_end) < (stream.note.upto, stream.note.source_end))
     });
     note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
+    let fenced =
+        partitions.iter().filter(|one| one.topic.adopted.iter().any(|it| it.fence.contains(&FenceAcl::DenyWrite)));
+    *lifted = topic_ids(fenced.copied());
     lift(job, &partitions).await?;
-    let cuts: Vec<_> = streams.iter().map(|stream| (stream.partition, stream.cut)).collect();
+    let cuts: Vec<_> = streams.iter().map(|stream| (stream.partition, stream.owed.cut)).collect();
     streams.retain(|stream| stream.left() > 0);
     if !streams.is_empty() {
         send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
@@ -88,14 +110,30 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<
     settings::carry(theirs, &topics, &groups, checks).await;
     deliveries::carry(sides, &topics, &cuts, &groups, checks).await?;
 
-    let is_written = ours.ends(&partitions, End::Stable).await? != ends;
-    checks.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
     let has_committed = progress(&ours.groups(&topics).await?) != progress(&groups);
     checks.add(Condition::Members, has_committed.then(|| "they committed here meanwhile, so return again".to_owned()));
+    let mut is_written = ours.ends(&partitions, End::Stable).await? != ends;
+    if checks.holds() && (!is_written || checks.is_waived(Condition::Written)) {
+        set_stage(ours, &partitions, ReturnStage::Done).await?;
+        // A leader takes writes until it learns of the stage.
+        job.here.sleep(job.timing.poll).await;
+        is_written = ours.ends(&partitions, End::Stable).await? != ends;
+    }
+    checks.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
     Ok(())
 }
 
-/// What the groups have committed. The deliveries of a share group also change when a job becomes due.
+fn topic_ids<'a>(partitions: impl Iterator<Item = Partition<'a>>) -> Vec<TopicId> {
+    partitions.filter(|one| one.number == 0).map(|one| one.topic.id).collect()
+}
+
+#[mutation(ReturnWithoutStages => Ok(()))]
+async fn set_stage(side: &Side<'_>, partitions: &[Partition<'_>], stage: ReturnStage) -> Result<()> {
+    let command = || AdoptionCommand::Stage(topic_ids(partitions.iter().copied()), stage);
+    side.retry(async || propose_if_supported(side.job.here, command()).await).await
+}
+
+/// The commits of the groups. The deliveries of a share group also change when a job becomes due.
 fn progress(groups: &[Group]) -> BTreeSet<(&str, &str, i32, i64, &str)> {
     let mut all = BTreeSet::new();
     for group in groups {
@@ -110,8 +148,7 @@ fn progress(groups: &[Group]) -> BTreeSet<(&str, &str, i32, i64, &str)> {
 
 #[mutation(ReturnKeepsFence => Ok(()))]
 async fn lift(job: Job<'_>, partitions: &[Partition<'_>]) -> Result<()> {
-    let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic.id).collect();
-    lift_fence(job.source, job.here, job.timing, &Vec::from_iter(topics)).await
+    lift_fence(job.source, job.here, job.timing, &topic_ids(partitions.iter().copied())).await
 }
 
 fn absent(theirs: &Side<'_>, partition: Partition<'_>) -> String {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use millrace_ask::text;
 use millrace_client::core::raw::Target;
-use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER};
+use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, SHARE_TOPICS, derived};
 use millrace_types::acl::Operation;
 
 use crate::error::Result;
@@ -43,7 +43,7 @@ pub(super) async fn carry(theirs: &Side<'_>, topics: &[&str], groups: &[Group], 
 fn differences<'a>(ours: &'a Values, theirs: &'a Values) -> (Vec<&'a str>, Vec<&'a str>) {
     let differs = |key: &str| ours.get(key) != theirs.get(key);
     let mut keys: BTreeSet<&str> = ours.keys().chain(theirs.keys()).map(String::as_str).collect();
-    keys.retain(|key| differs(key) && *key != DEAD_LETTER_USER.name);
+    keys.retain(|key| differs(key) && ![DEAD_LETTER_USER.name, SHARE_TOPICS.name, derived::ENTRY].contains(key));
     let has_target = !differs(DEAD_LETTER_TOPIC.name);
     keys.into_iter().partition(|key| has_target && ours.contains_key(*key) && !key.starts_with(DEAD_LETTER_KEYS))
 }
@@ -64,7 +64,7 @@ mod tests {
     fn a_return_deletes_no_key_and_configures_no_dead_letters() {
         let values = |keys: &[&str]| keys.iter().map(|key| ((*key).to_owned(), String::new())).collect::<Values>();
         let (copy, topic) = ("errors.deadletterqueue.copy.record.enable", DEAD_LETTER_TOPIC.name);
-        let ours = values(&["a", copy, topic, DEAD_LETTER_USER.name]);
+        let ours = values(&["a", copy, topic, DEAD_LETTER_USER.name, SHARE_TOPICS.name]);
         assert_eq!(differences(&ours, &values(&["b", topic])), (vec!["a"], vec!["b", copy]));
         assert_eq!(differences(&ours, &values(&[copy])), (vec![], vec!["a", topic]));
     }

@@ -11,6 +11,7 @@ use millrace_replica::redriven::{REDRIVE_PRODUCER, is_redriven};
 use millrace_types::acl::Operation;
 use millrace_types::{Offset, ProducerId};
 
+use super::carried::Owed;
 use super::check::noted;
 use super::offsets::Position;
 use crate::error::{Error, Result};
@@ -27,7 +28,7 @@ const REPLICA_WAIT: Duration = Duration::from_secs(10);
 pub(super) struct Stream<'a> {
     pub(super) sides: &'a [Side<'a>; 2],
     pub(super) partition: Partition<'a>,
-    pub(super) cut: Offset,
+    pub(super) owed: Owed<'a>,
     pub(super) note: Returned,
     /// Reads from `note.upto` to our end.
     pub(super) reader: Reader<'a>,
@@ -50,7 +51,11 @@ impl<'a> Stream<'a> {
 
     /// Translates the positions whose records the source has already.
     pub(super) async fn resume(&mut self) -> Result<()> {
-        let (cut, below) = ((self.cut, self.cut), self.take_upto(self.cut));
+        let (start, below) = ((self.owed.from, self.owed.cut), self.take_upto(self.owed.common));
+        for Position { group, .. } in below.iter().filter(|position| position.offset > self.owed.from) {
+            let text = format!("group {} may read some records of a carried transaction again", group.id);
+            self.sides[0].job.warn(self.partition, &text);
+        }
         let Some(earlier) = noted(self.partition) else {
             for Position { group, offset, theirs, .. } in &below {
                 if let Some(theirs) = theirs.filter(|theirs| theirs > offset) {
@@ -62,7 +67,7 @@ impl<'a> Stream<'a> {
             return Ok(());
         };
         below.into_iter().for_each(|position| self.raise(position, true));
-        self.recount(cut, (earlier.upto, earlier.source_end)).await?;
+        self.recount(start, (earlier.upto, earlier.source_end)).await?;
         self.recount((earlier.upto, earlier.source_end), (self.note.upto, self.note.source_end)).await
     }
 
@@ -73,12 +78,16 @@ impl<'a> Stream<'a> {
         let is_plain = |position: &Position<'_>| position.offset == to.0 || to.0 - from.0 == to.1 - from.1;
         let (mut counted, mut next) = (Vec::new(), from.1);
         if !positions.iter().all(is_plain) {
-            let reader = Reader::new(&self.sides[0], self.partition, from.0..to.0, End::Stable);
-            let visited = reader.visit(|offset, _| {
-                counted.resize(positions.len() - positions.partition_point(|position| position.offset > offset), next);
-                next += 1;
-            });
-            visited.await?;
+            let mut reader = Reader::new(&self.sides[0], self.partition, from.0..to.0, End::Stable);
+            while let Some(batch) = reader.peek().await? {
+                reader.records(&batch, |offset, _| {
+                    if (from.0..to.0).contains(&offset) && self.owed.has(&batch.header, offset) {
+                        counted.resize(positions.len() - positions.partition_point(|one| one.offset > offset), next);
+                        next += 1;
+                    }
+                })?;
+                reader.pop();
+            }
         }
         counted.resize(positions.len(), next);
         for (position, counted) in positions.into_iter().rev().zip(counted) {
@@ -118,7 +127,7 @@ impl<'a> Stream<'a> {
                 codec = batch.header.codec().unwrap_or(Codec::None);
             }
             self.reader.records(&batch, |offset, record| {
-                if offset < upto || full_at.is_some() {
+                if offset < upto || full_at.is_some() || !self.owed.has(&batch.header, offset) {
                     return;
                 }
                 let headers = record.headers().into_iter().flatten().flatten();
@@ -149,7 +158,7 @@ impl<'a> Stream<'a> {
             self.due.extend(self.waiting.drain(..).map(|position| Position { offset, ..position }));
         }
         self.note.sending = Some((full_at.unwrap_or(end), offset));
-        let sequence = i32::try_from((source_end - self.cut) & i64::from(i32::MAX)).unwrap_or(0);
+        let sequence = i32::try_from((source_end - self.owed.cut) & i64::from(i32::MAX)).unwrap_or(0);
         let codec = if is_marked && builder.size() <= self.batch_bytes { Codec::None } else { codec };
         let mut sealed = builder.seal(codec).map_err(|error| Error::refused(format!("{}: {error}", self.partition)))?;
         Ok((offset > source_end).then(|| sealed.stamp(*self.note.producer.get_or_insert(producer), 0, sequence)))

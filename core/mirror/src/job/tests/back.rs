@@ -1,12 +1,19 @@
 //! A return with a fault at each of its requests, and its refusals.
 
+use futures_util::FutureExt;
 use kafka_protocol::messages::RequestKind;
-use millrace_fake::Fault;
+use millrace_fake::{Fault, TopicAcl};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields};
 use millrace_replica::redriven::{REDRIVE_PRODUCER, REDRIVE_SEQUENCE, is_redriven};
+use millrace_types::ErrorCode;
 
 use super::world::{World, remove, script, write};
+use crate::executor::Watch;
+use crate::host::LocalCluster;
 use crate::job::give_back;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::promotion::{Dropped, recopy};
 use crate::readiness::Condition;
 
 const RETURNED: &str = "a1 b1 c1 d1 f1 c2 g- h1 i1 j1";
@@ -31,6 +38,7 @@ fn result(world: &World) -> (String, Vec<i64>) {
 fn interrupted(fault: Fault) -> impl Iterator<Item = World> {
     (1..).map_while(move |at| {
         let mut world = world();
+        world.finalize();
         world.theirs.get_mut().fault = Some((at, fault));
         let outcome = world.run(give_back);
         assert!(at == 1 || !matches!(outcome, Some(Err(_))), "{outcome:?}");
@@ -146,4 +154,79 @@ fn a_redriven_job_keeps_its_mark_and_a_bare_letter_names_no_offset() {
         found.push((is_renamed, is_redriven(&BatchHeader::parse(bytes).unwrap(), bytes)));
     }
     assert_eq!(found, [(true, false), (false, true), (false, false)]);
+}
+
+fn strays(world: &World) -> usize {
+    let (mut watch, mut errors) = (Watch::default(), Vec::new());
+    watch.round(&world.theirs, world, &mut errors).now_or_never().unwrap().unwrap();
+    assert!(errors.is_empty(), "{errors:?}");
+    watch.found().len()
+}
+
+fn is_read_only(world: &World) -> bool {
+    let image = world.image();
+    image.return_refusal(image.topic("t").unwrap()).is_some()
+}
+
+#[test]
+fn other_writes_at_the_source_are_stray_until_the_return_is_done() {
+    for mut world in [Fault::KilledBefore, Fault::KilledAfter].into_iter().flat_map(interrupted) {
+        assert_eq!((strays(&world), is_read_only(&world)), (0, false));
+        write(world.theirs.get_mut(), "x1");
+        assert_eq!(strays(&world), 1);
+    }
+    let mut world = world();
+    world.finalize();
+    result(&world);
+    write(world.theirs.get_mut(), "x1");
+    assert_eq!((strays(&world), is_read_only(&world)), (0, true));
+}
+
+#[test]
+fn a_failed_return_puts_the_fence_back() {
+    let (mut world, acl) = (world(), ("t".to_owned(), TopicAcl::DenyWrite));
+    world.decide(AdoptionCommand::Fence(vec![(world.image().topic("t").unwrap().id, [FenceAcl::DenyWrite].into())]));
+    world.theirs.get_mut().acls.insert(acl.clone());
+    world.theirs.get_mut().produce_error = ErrorCode::InvalidRecord.code();
+    assert_refused(&world, "our records from offset 2");
+    assert!(world.theirs.borrow().acls.contains(&acl), "{:?}", world.steps);
+    world.theirs.get_mut().produce_error = 0;
+    assert_eq!(result(&world).0, RETURNED);
+    assert!(world.theirs.borrow().acls.is_empty());
+}
+
+#[test]
+fn an_unguarded_return_is_noticed() {
+    let scenarios = [
+        (Mutation::FailedReturnLiftsFence, a_failed_return_puts_the_fence_back as fn()),
+        (Mutation::ReturnWithoutTombstones, a_return_over_a_new_link_is_refused_if_compaction_has_removed_records),
+        (Mutation::ReturnWithoutStages, other_writes_at_the_source_are_stray_until_the_return_is_done),
+    ];
+    assert_noticed("an_unguarded_return_is_noticed", &scenarios);
+}
+
+#[test]
+fn a_recopy_names_only_the_records_that_have_not_returned() {
+    let mut world = world();
+    result(&world);
+    write(world.ours.get_mut(), "k1");
+    let dropped = recopy(&world.theirs, &world, "t", &world.ours, false).now_or_never().unwrap().unwrap().dropped;
+    assert_eq!(dropped, [Dropped { partition: 0, from: 14, to: 15 }]);
+}
+
+#[test]
+fn a_return_over_a_new_link_is_refused_if_compaction_has_removed_records() {
+    for is_compacted in [false, true] {
+        let mut world = world();
+        world.finalize();
+        let link = world.image().link().unwrap().clone();
+        world.decide(AdoptionCommand::End { keep_mirrors: false });
+        world.decide(AdoptionCommand::Link(link));
+        if is_compacted {
+            remove(world.ours.get_mut(), 2);
+            assert_refused(&world, "t-0 may have lost tombstones");
+            world.waived.push(Condition::Gaps);
+        }
+        result(&world);
+    }
 }

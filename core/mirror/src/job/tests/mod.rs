@@ -1,5 +1,6 @@
 //! Both jobs between two scripted clusters.
 
 mod back;
+mod carried;
 mod verify;
 mod world;

@@ -10,8 +10,9 @@ use futures_util::future::{LocalBoxFuture, pending, ready};
 use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_fake::Kafka;
-use millrace_metadata::adoption::{AdoptionCommand, Promotion};
-use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
+use millrace_metadata::adoption::{AdoptionCommand, Carried, Promotion};
+use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
+use millrace_metadata::{Change, Command, CommandResult, Entry, Image, TopicIds, apply, plan};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RawRecord, RecordFields, marker_batch};
 use millrace_types::{BrokerId, Marker, Now, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome};
 
@@ -28,15 +29,16 @@ use crate::timing::Timing;
 const WRITER: i64 = 1;
 
 /// Appends a batch for each word. `a1+b-` has a value of key `a` and a tombstone of `b`. `?` begins a committed
-/// batch and `!` an aborted one. `|` is a marker, and `.` a gap.
+/// batch and `!` an aborted one. `|` is a marker, `$` one that says commit, and `.` a gap.
 pub(super) fn write(kafka: &mut Kafka, script: &str) {
     let log = kafka.log("t", 0);
     for word in script.split_whitespace() {
         let mut builder = BatchBuilder::new(0, Codec::Lz4);
         if word == "." {
             log.end += 1;
-        } else if word == "|" {
-            let (producer, outcome) = (Producer { id: WRITER, epoch: 0 }, TransactionOutcome::Abort);
+        } else if word == "|" || word == "$" {
+            let producer = Producer { id: WRITER, epoch: 0 };
+            let outcome = if word == "$" { TransactionOutcome::Commit } else { TransactionOutcome::Abort };
             let marker =
                 Marker { producer, outcome, flow: TransactionFlow::V1, coordinator_epoch: 0, decided_at: None };
             log.append(&marker_batch(&marker, 0).unwrap());
@@ -60,7 +62,9 @@ pub(super) fn script(kafka: &Kafka) -> String {
     for bytes in kafka.topics[0].logs[0].batches.values() {
         let header = BatchHeader::parse(bytes).unwrap();
         let mut rest = &*header.plain_records(bytes, 1 << 20).unwrap();
-        while let Ok(record) = RawRecord::take(&mut rest) {
+        while !header.is_control()
+            && let Ok(record) = RawRecord::take(&mut rest)
+        {
             let word = [record.key.unwrap(), record.value.unwrap_or(b"-")].concat();
             assert_eq!(header.timestamp_of(&record), i64::from(word[0]));
             assert_eq!(record.headers().unwrap().next(), Some(Ok((Some(&word[..]), None))));
@@ -104,6 +108,25 @@ impl World {
             world.command(Command::Adoption(order)).now_or_never();
         }
         world
+    }
+
+    /// Promotes the mirror, and carries the transaction from `first` on.
+    pub(super) fn carrying(self, first: Offset, cut: Offset) -> Self {
+        let open = vec![Carried { partition: 0, producer: WRITER, offsets: first..cut }];
+        let topics = vec![(self.image().topic("t").unwrap().id, open)];
+        self.finalize();
+        self.decide(AdoptionCommand::Carry { topics, kind: Promotion::Checked, read: 1 });
+        self.theirs.borrow_mut().takes_any_first_sequence = true;
+        Self { cut: Some(cut), ..self }
+    }
+
+    pub(super) fn finalize(&self) {
+        let entry = Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))]);
+        apply(Arc::make_mut(&mut self.image.borrow_mut()), &entry).unwrap();
+    }
+
+    pub(super) fn decide(&self, command: AdoptionCommand) {
+        crate::change::propose(self, command).now_or_never().unwrap().unwrap();
     }
 
     /// Returns `None` if the job is killed.
@@ -163,6 +186,10 @@ impl LocalCluster for World {
         pending().boxed()
     }
 
+    fn is_returning(&self) -> LocalBoxFuture<'_, bool> {
+        ready(false).boxed()
+    }
+
     fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
         Box::pin(std::future::ready([(BrokerId(1), 1_000)].into()))
     }
@@ -178,6 +205,7 @@ impl LocalCluster for World {
             end,
             cut: self.cut,
             aborted: Vec::new(),
+            open: Vec::new(),
             source_end: None,
             equal_in: Some(0),
             level_at: 0,

@@ -6,5 +6,4 @@ mod run;
 mod suspects;
 
 pub use self::run::verify;
-#[cfg(test)]
-pub(super) use self::suspects::KEYS_MAX;
+pub(super) use self::suspects::{KEYS_MAX, hash};

@@ -95,6 +95,8 @@ fn compare<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a,
                     .then(|| format!("only the source has offsets {their_start} to {}", start - 1))
             };
             (job.progress)(Progress::Planned(distance(range.start, range.end)));
+            // Each cluster decides its own copy of a carried transaction, so the last values may differ from there on.
+            let stable = partition.carried().fold(stable, |least, one| least.min(one.offsets.start));
             let stable = stable.min(their_stable).min(range.end).max(range.start);
             work.push(Ok((Pair { sides, partition }, range, stable, outside)));
         }

@@ -60,7 +60,7 @@ impl Keys {
     }
 }
 
-pub(super) fn hash(record: &RawRecord<'_>) -> Option<u64> {
+pub(in crate::job) fn hash(record: &RawRecord<'_>) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     hasher.write(record.key?);
     Some(hasher.finish())

@@ -176,9 +176,13 @@ fn log_levels_can_be_described_and_changed() {
     assert!(changes.try_recv().is_err(), "validate_only changes nothing");
     assert_eq!(codes(&admin.request(1, &set(&[("node", 0, Some("DEBUG")), ("root", 0, Some("FATAL"))]))), [0]);
     assert_eq!(changes.recv().unwrap()["node"], Some(Level::Debug));
-    assert_eq!(shown(&mut admin), "node=DEBUG/6 root=ERROR/6");
+    assert_eq!(shown(&mut admin), "node=DEBUG/6 root=FATAL/6");
     assert_eq!(codes(&admin.request(1, &set(&[("node", 1, None), ("node::replica", 0, Some("TRACE"))]))), [0]);
-    assert_eq!(shown(&mut admin), "node=ERROR/6 node::replica=TRACE/6 root=ERROR/6");
+    assert_eq!(shown(&mut admin), "node=FATAL/6 node::replica=TRACE/6 root=FATAL/6");
+    for level in ["FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"] {
+        assert_eq!(codes(&admin.request(1, &set(&[("node", 0, Some(level))]))), [0]);
+        assert!(shown(&mut admin).starts_with(&format!("node={level}/6")));
+    }
     let (refused, invalid) = (ErrorCode::InvalidConfig.code(), ErrorCode::InvalidRequest.code());
     for (operation, code) in [
         (("node", 0, Some("debug")), refused),
@@ -192,4 +196,20 @@ fn log_levels_can_be_described_and_changed() {
     assert_eq!(codes(&admin.request(1, &steps(vec![step(8, "", &[]), step(8, "2", &[])]))), [invalid, invalid]);
     let replaced = AlterConfigsRequest::default().with_resources(vec![replace(8, "1", &[("root", Some("INFO"))])]);
     assert_eq!(admin.request(1, &replaced).responses[0].error_code, invalid, "as in Kafka");
+}
+
+#[test]
+fn no_client_marks_a_setting_as_derived() {
+    let (mut admin, refused) = (Admin::new(&[]), ErrorCode::InvalidConfig.code());
+    admin.world.topic("a", 1, &[]);
+    for kind in [TOPIC, crate::api::config_resource::GROUP] {
+        let replaced = vec![replace(kind, "a", &[("derived.keys", Some("retention.ms"))])];
+        let response = admin.request(1, &AlterConfigsRequest::default().with_resources(replaced));
+        assert_eq!(response.responses[0].error_code, refused);
+        for operation in 0..4 {
+            let request = steps(vec![step(kind, "a", &[("derived.keys", operation, Some("retention.ms"))])]);
+            assert_eq!(codes(&admin.request(1, &request)), [refused]);
+        }
+    }
+    assert_eq!(admin.commands, 0);
 }

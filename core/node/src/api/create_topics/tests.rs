@@ -34,7 +34,11 @@ fn every_version_returns_its_fields() {
             let configs = created.configs.as_ref().unwrap();
             let retention = configs.iter().find(|config| config.name.as_str() == "retention.ms").unwrap();
             assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5"), 1));
-            assert_eq!(configs.len(), millrace_metadata::config::TOPIC_KEYS.len());
+            assert_eq!(
+                configs.len(),
+                millrace_metadata::config::TOPIC_KEYS.len() - 1,
+                "internal.segment.bytes is not set"
+            );
             assert_eq!((refused.num_partitions, refused.replication_factor), (-1, -1));
         }
         if version >= 7 {
@@ -104,4 +108,11 @@ fn a_metadata_core_that_does_not_answer_fails_every_topic() {
         assert_eq!(response.topics.len(), 2);
         assert!(response.topics.iter().all(|topic| topic.error_code == code.code()), "{response:?}");
     }
+}
+
+#[test]
+fn no_client_creates_a_topic_with_derived_settings() {
+    let config = CreatableTopicConfig::default().with_name(text(derived::ENTRY)).with_value(Some(text("segment.ms")));
+    let response = Admin::new(&[]).request(7, &request(vec![wanted("a", 1).with_configs(vec![config])]));
+    assert_eq!(response.topics[0].error_code, ErrorCode::InvalidConfig.code());
 }

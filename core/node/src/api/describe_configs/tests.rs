@@ -34,7 +34,7 @@ fn every_version_lists_every_key_of_a_topic() {
         let response = admin.request(version, &wanted);
         assert_eq!(code(&response, 0), 0);
         let configs = &response.results[0].configs;
-        assert_eq!(configs.len(), TOPIC_KEYS.len());
+        assert_eq!(configs.len(), TOPIC_KEYS.len() - 1, "internal.segment.bytes is not set");
         let retention = configs.iter().find(|config| config.name.as_str() == "retention.ms").unwrap();
         assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5"), 1));
         assert!(!retention.read_only && !retention.is_sensitive);
@@ -56,7 +56,7 @@ fn only_requested_keys_and_parts_are_returned() {
     assert_eq!(config.name.as_str(), "retention.ms");
     assert!(config.synonyms.is_empty() && config.documentation.is_none());
     let all = admin.request(4, &request(vec![resource(TOPIC, "a", Some(&[]))]));
-    assert_eq!(all.results[0].configs.len(), TOPIC_KEYS.len(), "an empty list means every key");
+    assert_eq!(all.results[0].configs.len(), TOPIC_KEYS.len() - 1, "an empty list means every key");
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_broker_lists_its_keys() {
     let mut admin = Admin::new(&[("offsets.topic.num.partitions", "3")]);
     let response = admin.request(4, &request(vec![resource(BROKER, "1", None), resource(BROKER, "", None)]));
     let [own, all] = &response.results[..] else { panic!("{response:?}") };
-    assert_eq!(own.configs.len(), broker_keys().count());
+    assert_eq!(own.configs.len(), broker_keys().count() - 2, "with log.dirs, and without the three throttles");
     let find = |name: &str| own.configs.iter().find(|config| config.name.as_str() == name).unwrap();
     let partitions = find("offsets.topic.num.partitions");
     assert_eq!((partitions.value.as_deref(), partitions.config_source, partitions.read_only), (Some("3"), 4, true));
@@ -150,7 +150,7 @@ fn every_version_lists_the_keys_of_a_group() {
         let wanted = request(vec![resource(32, "g", None), resource(32, "other", None)]).with_include_synonyms(true);
         let response = admin.request(version, &wanted);
         let [group, other] = &response.results[..] else { panic!("{response:?}") };
-        assert_eq!((group.error_code, group.configs.len(), other.configs.len()), (0, 26, 26));
+        assert_eq!((group.error_code, group.configs.len(), other.configs.len()), (0, 28, 28));
         let timeout = group.configs.iter().find(|row| row.name.as_str() == "consumer.session.timeout.ms").unwrap();
         assert_eq!((timeout.value.as_deref(), timeout.config_source), (Some("50000"), 8));
         let synonyms: Vec<_> = timeout.synonyms.iter().map(|one| (one.name.as_str(), one.source)).collect();

@@ -25,11 +25,12 @@ const LISTENER_NOT_FOUND: i16 = 6;
 /// From this version on, the response lists offline replicas: those on unreachable brokers (KIP-112).
 const OFFLINE_FROM: i16 = 5;
 
-/// Which authorized operations the client requests (KIP-430).
+/// Which authorized operations the client requests (KIP-430), and which brokers it sees.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Options {
     pub(super) topic_operations: bool,
     pub(super) cluster_operations: bool,
+    pub(super) all_brokers: bool,
 }
 
 /// One topic of the response.
@@ -49,15 +50,18 @@ pub(super) enum Item {
 /// in its list of brokers.
 struct ClusterSnapshot {
     image: Arc<Image>,
-    /// The brokers that the response omits: the unreachable ones, and one that is stuck.
+    /// The brokers that the response omits: the unreachable ones, one that is stuck, and the unlisted ones.
     silent: BTreeSet<millrace_types::BrokerId>,
 }
 
 impl ClusterSnapshot {
-    fn now(cx: &Context<'_>) -> Self {
+    fn now(cx: &Context<'_>, options: Options) -> Self {
         let image = cx.image();
         let mut silent = lookup::silent(cx.directory, &image);
         silent.extend(referral::hidden(cx));
+        if !options.all_brokers {
+            silent.extend(referral::unlisted(cx, &image));
+        }
         Self { image, silent }
     }
 }
@@ -119,7 +123,9 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
 /// listener and the client's identity are added to the key elsewhere.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
-    bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));
+    bytes.extend(
+        [options.topic_operations, options.cluster_operations, options.all_brokers, items.is_some()].map(u8::from),
+    );
     for (kind, name, id, error) in items.into_iter().flatten().map(Item::key) {
         bytes.put_u8(kind);
         bytes.put_u64(name.len() as u64);
@@ -136,7 +142,7 @@ fn is_visible(cx: &Context<'_>, name: &str) -> bool {
 
 /// Builds the response with all topics that the client may describe.
 fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
-    let told = ClusterSnapshot::now(cx);
+    let told = ClusterSnapshot::now(cx, options);
     let visible = told.image.topics().filter(|topic| is_visible(cx, &topic.name));
     let topics = visible.map(|topic| found(cx, &told, topic, options)).collect();
     response(cx, &told, topics, options)
@@ -144,7 +150,7 @@ fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
 
 /// Builds the response with these topics.
 fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse {
-    let told = ClusterSnapshot::now(cx);
+    let told = ClusterSnapshot::now(cx, options);
     let topic = |item: Item| match item {
         Item::Name(name) | Item::Error { name, .. } if !is_visible(cx, &name) => {
             missing(Some(name), ErrorCode::TopicAuthorizationFailed).with_is_internal(false)

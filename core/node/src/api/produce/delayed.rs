@@ -56,7 +56,9 @@ pub(super) fn check(
 fn reserve(cx: &Context<'_>, topic: &Topic, view: &PartitionView, header: &BatchHeader) -> bool {
     let (image, from, jobs) = (cx.directory.image(), view.log.log_end(), i64::from(header.records.max(0)));
     let room = i64::try_from(cx.shared.pools.get(Kind::Delayed).size() / 8 * 7).unwrap_or(i64::MAX);
-    let (due, partitions) = (header.max_timestamp, topic.partitions.len() as i64);
+    let (epoch, latest) = (view.leader_epoch(), view.log.newest_timestamp());
+    let inherited = (latest > cx.now.wall.saturating_add(SOON_MS)).then(|| view.log.log_start());
+    let (due, partitions) = (header.max_timestamp.max(latest), topic.partitions.len() as i64);
     let mut unread = cx.shared.delays.unread.lock();
     view.needs_delay_room.store(true, Ordering::Relaxed);
     if unread.is_full(view.partition, &topic.settings.queues, cx.now.wall) {
@@ -65,7 +67,7 @@ fn reserve(cx: &Context<'_>, topic: &Topic, view: &PartitionView, header: &Batch
     for queue in topic.settings.queues.iter().filter(|name| image.is_queue(name)) {
         let ordering = image.group_configs().get(&**queue).and_then(|own| own.get(SHARE_ORDERING.name));
         let is_ordered = ordering.is_some_and(|value| value == "key");
-        let batch = Unread { jobs, from, to: from + jobs, due, is_ordered, room, partitions };
+        let batch = Unread { jobs, from, to: from + jobs, due, is_ordered, room, partitions, epoch, inherited };
         unread.add((view.partition, Arc::clone(queue)), batch, cx.now.wall);
     }
     true

@@ -10,9 +10,9 @@ use crate::api::Context;
 
 /// Makes the check read the records of a compressed batch too, and correct the greatest timestamp in its header (queues
 /// Q4). Fetches and retention rely on that field, and some producers write the last record's time into it.
-#[mutation(TrustDueTimeOfHeader)]
+#[mutation(TrustDueTimeOfHeader => limits.distrust_headers = false)]
 pub(super) fn read_all_timestamps(limits: &mut BatchLimits) {
-    // Any limit of the age has that effect.
+    // Any limit of the age has that effect, whatever `compressed.batch.check.enable` is.
     limits.before_max_ms = limits.before_max_ms.min(i64::MAX - 1);
 }
 

@@ -119,18 +119,29 @@ impl PendingProduce {
         let number = append.partition.partition;
         let response_index = self.push(PartitionProduceResponse::default().with_index(number));
         self.left += 1;
-        if check.is_slow() {
-            self.slow.push_back((append, response_index, check));
-        } else if self.step_bytes >= STEP_BYTES {
+        if self.step_bytes + cx.out.scan_cost >= STEP_BYTES {
             self.later.push_back((append, response_index, check, size));
             cx.out.continues = true;
         } else {
-            self.step_bytes += size;
-            self.check_now(cx, append, response_index, check);
+            self.check_now(cx, append, response_index, check, size);
         }
     }
 
-    fn check_now(&mut self, cx: &mut Context<'_>, append: Append, response_index: ResponseIndex, check: CheckJob) {
+    fn check_now(
+        &mut self,
+        cx: &mut Context<'_>,
+        append: Append,
+        response_index: ResponseIndex,
+        mut check: CheckJob,
+        size: usize,
+    ) {
+        if check.is_slow() {
+            cx.out.scan_cost += check.begin();
+            if check.is_slow() {
+                return self.slow.push_back((append, response_index, check));
+            }
+        }
+        self.step_bytes += size;
         match check.run() {
             Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
             Err(error) => {
@@ -142,6 +153,7 @@ impl PendingProduce {
 
     /// Passes a well-formed batch on, to the validation of its schemas if its topic has one.
     fn admit(&mut self, cx: &mut Context<'_>, mut batch: Batch) {
+        self.memory += batch.batches.added_memory();
         let Some(named) = batch.batches.take_schemas() else { return self.decide(cx, (batch, None)) };
         self.memory += named.memory();
         self.validation.add(batch, named);
@@ -338,13 +350,13 @@ impl Waiting for PendingProduce {
     }
 
     fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.step_bytes = 0;
-        while self.step_bytes < STEP_BYTES
+        (self.step_bytes, cx.out.scan_cost) = (0, 0);
+        while self.step_bytes + cx.out.scan_cost < STEP_BYTES
             && let Some((append, response_index, check, size)) = self.later.pop_front()
         {
-            self.step_bytes += size;
-            self.check_now(cx, append, response_index, check);
+            self.check_now(cx, append, response_index, check, size);
         }
+        self.check_next(cx);
         cx.out.continues = !self.later.is_empty();
         self.finish_if_complete(cx)
     }
@@ -365,10 +377,7 @@ impl Waiting for PendingProduce {
             return self.finish_if_complete(cx);
         }
         match checked {
-            Ok(batches) => {
-                self.memory += batches.memory();
-                self.admit(cx, Batch { append, response_index, batches });
-            }
+            Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
             Err(error) => {
                 let result = scheduled::refusal(cx, append.partition, &error);
                 self.conclude(cx, append, response_index, result);

@@ -161,8 +161,8 @@ fn acls_are_created_listed_and_deleted() {
         );
         assert_eq!(changes(&admin).len(), 3, "refused and repeated ACLs change nothing");
         assert_eq!(changes(&admin)[0], r#"created the ACL ALLOW READ for "User:alice" from "*" on LITERAL TOPIC "a""#);
-        assert_eq!(list(&mut admin, version, None), (0, vec!["a * 10.0.0.1".to_owned(), "b *".to_owned()]));
-        assert_eq!(list(&mut admin, version, Some("::FFFF:a00:1")).1, ["a 10.0.0.1"]);
+        assert_eq!(list(&mut admin, version, None), (0, vec!["a * ::ffff:10.0.0.1".to_owned(), "b *".to_owned()]));
+        assert_eq!(list(&mut admin, version, Some("::FFFF:a00:1")).1, ["a ::ffff:10.0.0.1"]);
         assert_eq!(delete(&mut admin, version, vec![filter(None).with_operation(99)]), [(42, 0)]);
         let filters = vec![filter(Some("[::ffff:10.0.0.1]")), filter(None).with_pattern_type_filter(0), filter(None)];
         assert_eq!(delete(&mut admin, version, filters), [(0, 1), (42, 0), (0, 3)]);
@@ -305,5 +305,41 @@ fn a_new_credential_ends_the_other_only_if_both_had_one_password() {
     ] {
         assert_eq!(alter_users(&mut admin, &[], vec![upsertion("a", mechanism, iterations)]), ["a 0"]);
         assert_eq!(describe_users(&mut admin, None).1, [left]);
+    }
+}
+
+#[test]
+fn users_acls_and_quotas_read_back_as_they_were_set() {
+    let mut admin = finalized(&[ACLS, SUPER_USER]);
+    let quotas = |admin: &mut Admin| -> Vec<String> {
+        let entries = admin.request(1, &DescribeClientQuotasRequest::default()).entries.unwrap();
+        let name = |at: usize| entries[at].entity[0].entity_name.as_deref().unwrap().to_owned();
+        (0..entries.len()).map(|at| format!("{} {}", name(at), entries[at].values[0].value)).collect()
+    };
+    let hosts = ["10.0.0.1", "::1", "0:0:0:0:0:0:0:1", "2001:DB8::00a", "::ffff:10.0.0.1"];
+    let names = ["CN=a b,O=\u{e4}", "%41", "<default>", " a"];
+    for host in hosts {
+        assert_eq!(create(&mut admin, 3, vec![acl("a", host)]), [0]);
+        assert_eq!(list(&mut admin, 3, Some(host)).1, [format!("a {host}")]);
+        assert_eq!(delete(&mut admin, 3, vec![filter(Some(host))]), [(0, 1)]);
+    }
+    for name in names {
+        alter_users(&mut admin, &[], vec![upsertion(name, 2, 8_192)]);
+        assert_eq!(describe_users(&mut admin, None).1, [format!("{name} 0 [(2, 8192)]")]);
+        alter_users(&mut admin, &[(name, 2)], Vec::new());
+    }
+    for (kind, all, key, value) in [
+        ("ip", &hosts[..], "connection_creation_rate", 7.0),
+        ("user", &names[..], "producer_byte_rate", 9e18),
+        ("user", &names[..], "controller_mutation_rate", 10.1),
+        ("client-id", &names[..], "consumer_byte_rate", 1.0),
+        ("client-id", &names[..], "request_percentage", 1e-5),
+    ] {
+        for &name in all {
+            for value in [Some(value), None] {
+                assert_eq!(alter_quotas(&mut admin, false, vec![quota(&[(kind, Some(name))], key, value)]), [0]);
+                assert_eq!(quotas(&mut admin), Vec::from_iter(value.map(|value| format!("{name} {value}"))));
+            }
+        }
     }
 }

@@ -38,6 +38,8 @@ pub(in crate::api) struct Part {
     pub(super) is_named: bool,
     /// Whether the client may not read the topic.
     is_refused: bool,
+    /// Whether acknowledgements count although this broker does not lead the partition, as in a queue.
+    pub(super) relays: bool,
     /// Whether the request fetches from the partition.
     pub(super) fetches: bool,
     /// The acknowledgements that the coordinator has not answered yet.
@@ -71,6 +73,7 @@ impl Part {
             offered: Vec::new(),
             is_named: false,
             is_refused: false,
+            relays: false,
             fetches: false,
             pending: Vec::new(),
             unanswered: None,
@@ -118,6 +121,12 @@ impl Part {
             .and_then(|view| Ok((lookup::led(&view, -1)?, view)));
         self.error = led.as_ref().err().copied().unwrap_or(ErrorCode::None);
         let Ok((leader_epoch, view)) = led else {
+            // A refused renewal sends its worker to the new leader.
+            let decides = !self.pending.is_empty() && self.pending.iter().all(|one| one.ack != AckType::Renew);
+            if self.relays && decides && self.unanswered.is_none() && self.error == ErrorCode::NotLeaderOrFollower {
+                let epoch = directory.leader(&self.own).map_or(0, |leader| leader.epoch);
+                self.unanswered = Some(PartitionExchange::relayed(self.own, epoch, self.pending.clone()));
+            }
             if self.unanswered.is_none() {
                 self.fail_pending(self.error);
             }

@@ -60,7 +60,11 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     for (partition, batches) in request.named {
         named.entry(partition).or_default().extend(batches);
     }
-    let part = |(at, batches): (_, Vec<_>)| (at, Part::named(at, &batches, request.renews));
+    let part = |(at, batches): (_, Vec<_>)| {
+        let mut part = Part::named(at, &batches, request.renews);
+        part.relays = is_queue;
+        (at, part)
+    };
     let sessions = &mut cx.connection.share_sessions;
     let Some(session) = sessions.get_mut(&key) else {
         if !is_queue || !has_acks || named.len() > MAX_PARTITIONS {

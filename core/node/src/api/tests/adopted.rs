@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use millrace_cluster::calls::{Route, route};
 use millrace_metadata::Command;
-use millrace_metadata::adoption::{AdoptionCommand, Origin, Promotion};
+use millrace_metadata::adoption::{AdoptionCommand, Origin, Promotion, ReturnStage};
 use millrace_replica::{ReplicaEvent, Replication, log_config};
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
@@ -162,4 +162,20 @@ fn the_names_of_the_link_are_not_created_automatically_before_a_promotion() {
     assert!(creates(&mut fixture, "other") && !creates(&mut fixture, "two"));
     fixture.order_promotion();
     assert!(creates(&mut fixture, "two"));
+}
+
+#[test]
+fn a_returned_topic_takes_no_writes_until_the_link_ends() {
+    let mut fixture = Fixture::new();
+    fixture.order_promotion();
+    fixture.cut();
+    for (command, expected) in [
+        (AdoptionCommand::Stage(vec![fixture.own], ReturnStage::Begun), ErrorCode::None),
+        (AdoptionCommand::Stage(vec![fixture.own], ReturnStage::Done), ErrorCode::PolicyViolation),
+        (AdoptionCommand::End { keep_mirrors: false }, ErrorCode::None),
+    ] {
+        fixture.world.change(Command::Adoption(command));
+        let response = fixture.ask(9, &produce(-1, "t", &[(0, batch(&["d"]))]));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code());
+    }
 }

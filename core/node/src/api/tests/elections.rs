@@ -2,10 +2,12 @@
 
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse, ProduceRequest,
+    FetchRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest, MetadataRequest,
+    MetadataResponse, ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::vitals::Handicap;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_raft::Conditions;
 use millrace_replica::ConnectionId;
 use millrace_types::{ErrorCode, TopicPartition};
@@ -268,4 +270,36 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     world.send(connection, 9, 2, &all());
     world.advance(100);
     assert_eq!(leaders(&world.receive::<MetadataRequest>(connection, 9).expect("an answer").1), [(0, 3)]);
+}
+
+#[test]
+fn a_list_waits_for_a_coordinator_and_leaves_out_one_that_stays_offline() {
+    fn check<R: kafka_protocol::protocol::Request + Default>(
+        topic: &str,
+        overdue: ErrorCode,
+        code: fn(R::Response) -> i16,
+    ) {
+        for (leader, expected) in [(Some(3), ErrorCode::None), (None, overdue)] {
+            let mut world = World::new(1);
+            (2..=4).for_each(|id| world.neighbour(id, None));
+            world.finalize();
+            let at = TopicPartition::new(world.placed(topic, &[&[2, 3, 4]]), 0);
+            world.hint(at, 5, 2, &[2, 3]);
+            world.set_reachable(2, false);
+            world.settle(at);
+            let connection = world.connect();
+            world.send(connection, 0, 1, &R::default());
+            assert!(world.receive_bytes(connection).is_none(), "{topic}");
+            leader.into_iter().for_each(|leader| elect(&mut world, at, leader));
+            world.advance(1_000);
+            assert_eq!(code(world.receive::<R>(connection, 0).expect("an answer").1), expected.code(), "{topic}");
+            world.advance(15_000);
+            world.settle(at);
+            assert_eq!(code(world.request(connection, 0, &R::default())), 0, "{topic}");
+        }
+    }
+    check::<ListGroupsRequest>(CONSUMER_OFFSETS, ErrorCode::None, |response| response.error_code);
+    check::<ListTransactionsRequest>(TRANSACTION_STATE, ErrorCode::CoordinatorLoadInProgress, |response| {
+        response.error_code
+    });
 }

@@ -332,3 +332,27 @@ fn the_latest_offset_waits_for_the_start_of_the_epoch() {
         }
     }
 }
+
+#[test]
+fn a_witness_is_listed_only_while_it_has_a_replica() {
+    use millrace_metadata::{Broker, BrokerRole, Command};
+    let (mut world, connection, _) = fixture();
+    world.neighbour(5, None);
+    for id in [4, 5] {
+        let known = world.shared.directory.image().broker(millrace_types::BrokerId(id)).expect("registered").clone();
+        world.change(Command::RegisterBroker(Broker { role: BrokerRole::Witness, incarnation: 2, ..known }));
+    }
+    let listed = world.request(connection, 12, &MetadataRequest::default().with_topics(Some(Vec::new()))).brokers;
+    assert_eq!(listed.iter().map(|one| one.node_id.0).collect::<Vec<_>>(), [1, 2, 3, 4]);
+    let described = world.request(connection, 1, &DescribeClusterRequest::default()).brokers;
+    assert_eq!(described.iter().map(|one| one.broker_id.0).collect::<Vec<_>>(), [1, 2, 3, 4]);
+    for (software, count) in [("librdkafka", 4), ("millrace-client", 5)] {
+        let hello = kafka_protocol::messages::ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str(software))
+            .with_client_software_version(StrBytes::from_static_str("0.1.0"));
+        assert_eq!(world.request(connection, 3, &hello).error_code, 0);
+        let listed = world.request(connection, 12, &MetadataRequest::default().with_topics(Some(Vec::new()))).brokers;
+        let described = world.request(connection, 1, &DescribeClusterRequest::default()).brokers;
+        assert_eq!((listed.len(), described.len()), (count, count), "{software}");
+    }
+}

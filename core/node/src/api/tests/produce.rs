@@ -4,11 +4,12 @@ use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use millrace_metadata::{Broker, Command, SCHEMAS};
-use millrace_protocol::{BatchBuilder, Codec};
+use millrace_protocol::{BatchBuilder, BatchHeader, CRC_START, Codec, HEADER_LEN, crc32c};
 use millrace_replica::{ConnectionId, MAX_BATCH};
 use millrace_types::{BrokerId, ErrorCode, Offset, Principal, TopicPartition};
 use uuid::Uuid;
 
+use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{START_WALL, World, batch, fetch, produce, sequenced};
 
 fn fixture(configs: &[(&str, &str)]) -> (World, ConnectionId) {
@@ -104,6 +105,30 @@ fn only_the_corrupt_batch_of_a_request_is_rejected() {
     let response = world.request(connection, 9, &produce(-1, "t", &[(0, Bytes::from(broken)), (1, batch(&["a"]))]));
     let codes: Vec<_> = response.responses[0].partition_responses.iter().map(code).collect();
     assert_eq!(codes, [ErrorCode::CorruptMessage, ErrorCode::None]);
+}
+
+/// The sizes lead to a check at once, on a worker, and on a worker after a later step.
+#[test]
+fn a_compressed_batch_with_a_wrong_count_takes_no_offsets() {
+    let (mut world, connection) = fixture(&[]);
+    let packed = |size: usize, records: i32| {
+        let batch = BatchBuilder::new(START_WALL, Codec::Lz4).push(None, Some(&vec![0; size])).build().unwrap();
+        let mut header = BatchHeader { records, last_offset_delta: records - 1, ..BatchHeader::parse(&batch).unwrap() };
+        header.crc = crc32c(&[&header.to_bytes()[CRC_START..], &batch[HEADER_LEN..]].concat());
+        Bytes::from([&header.to_bytes()[..], &batch[HEADER_LEN..]].concat())
+    };
+    for (records, expected) in [(2, (ErrorCode::InvalidRecord, -1)), (1, (ErrorCode::None, 0))] {
+        let batches = [(0, 1), (1, 300_000), (2, 300_000)].map(|(at, size)| (at, packed(size, records)));
+        let response = world.request(connection, 9, &produce(-1, "t", &batches));
+        let rows = response.responses[0].partition_responses.iter().map(|row| (code(row), row.base_offset));
+        assert_eq!(rows.collect::<Vec<_>>(), [expected; 3]);
+    }
+}
+
+#[test]
+fn a_trusted_header_is_noticed() {
+    let scenario: fn() = a_compressed_batch_with_a_wrong_count_takes_no_offsets;
+    assert_noticed("the tests of Produce", &[(Mutation::TrustCompressedHeader, scenario)]);
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Tests of requests whose records take several steps.
 
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
+use kafka_protocol::messages::{FetchRequest, MetadataRequest, ProduceRequest};
+use millrace_protocol::{BatchBuilder, Codec};
 use millrace_replica::{ConnectionId, Core};
 
 use crate::api::step::STEP_BYTES;
 use crate::connection::{ConnectionEffect, ConnectionEvent};
-use crate::testing::{World, batch, fetch, produce};
+use crate::testing::{START_WALL, World, batch, fetch, produce};
 
 /// Sends a Produce that has a step's bytes for each of three partitions.
 fn fixture(hold: bool) -> (World, ConnectionId) {
@@ -29,6 +30,25 @@ fn a_large_produce_takes_steps_and_is_not_overtaken() {
         let offsets: Vec<_> = response.responses[0].partition_responses.iter().map(|one| one.base_offset).collect();
         assert_eq!(offsets, expected);
     }
+}
+
+#[test]
+fn a_batch_at_a_worker_is_not_overtaken_and_keeps_its_connection_open() {
+    let mut world = World::new(1);
+    world.topic("t", 1, &[]);
+    let connection = world.connect();
+    world.hold = true;
+    for (sequence, size, acks) in [(0, 300_000, 0), (1, 1, 0), (2, 300_000, 0), (3, 1, -1)] {
+        let builder = BatchBuilder::new(START_WALL, Codec::Lz4).push(None, Some(&vec![0; size]));
+        let records = builder.seal(Codec::Lz4).unwrap().stamp(7, 0, sequence);
+        world.send(connection, 9, sequence, &produce(acks, "t", &[(0, records)]));
+    }
+    world.send(connection, 9, 4, &MetadataRequest::default());
+    assert!(world.connection(connection).holds_records());
+    world.hold = false;
+    world.run();
+    let (_, response) = world.receive::<ProduceRequest>(connection, 9).unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].base_offset, 3);
 }
 
 #[test]

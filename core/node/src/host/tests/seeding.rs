@@ -1,5 +1,6 @@
 //! Tests of the choice of the logs that begin with the records in the store (rule B22).
 
+use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_raft::{Voter, VoterRole};
 use millrace_storage::LogConfig;
 use millrace_types::TierSettings;
@@ -11,7 +12,19 @@ use crate::mutation::{Mutation, assert_noticed};
 
 #[test]
 fn only_a_replica_without_peers_that_may_have_lost_its_disk_asks_the_store() {
-    let (world, topic) = world("t");
+    for (is_adopted, is_promoted) in [(false, false), (true, false), (true, true)] {
+        check_seeding(is_adopted, is_promoted);
+    }
+}
+
+fn check_seeding(is_adopted: bool, is_promoted: bool) {
+    let (mut world, topic) = world("t");
+    if is_adopted {
+        world.adopt(topic);
+    }
+    if is_promoted {
+        world.change(millrace_metadata::Command::Adoption(AdoptionCommand::Promote(vec![topic], Promotion::Forced)));
+    }
     let (host, me) = (Recorder::new(&world), world.storage.me().key);
     let tier = Arc::new(TierSettings {
         folder: 1,
@@ -32,7 +45,7 @@ fn only_a_replica_without_peers_that_may_have_lost_its_disk_asks_the_store() {
         let log = LogToOpen { partition: TopicPartition::new(topic, 0), config, voters, remembered };
         Seeding::default().admit(log, is_older, &world.shared.directory.image(), &host).is_none()
     };
-    assert!(is_seeded(true, 0, &[me]));
+    assert_eq!(is_seeded(true, 0, &[me]), is_promoted || !is_adopted);
     assert!(!is_seeded(false, 0, &[me]) && !is_seeded(true, 1, &[me]));
     assert!(!is_seeded(true, 0, &[me, ReplicaKey { broker: BrokerId(2), ..me }]));
 }

@@ -101,6 +101,12 @@ impl Leader {
         voter.role == VoterRole::Witness || (state.sessions.is_up(voter.key) && holds_commit() && !recovers())
     }
 
+    /// Whether `key` has been unreachable for longer than a replica may lag.
+    pub(crate) fn is_long_absent(&self, key: ReplicaKey, now: Instant, state: &State) -> bool {
+        let since = state.sessions.silent_since(key).unwrap_or(self.since);
+        !state.is_reachable(key) && since.after(state.settings().lag_max) <= now
+    }
+
     /// Handles the switch from configuration `before` to `next`.
     ///
     /// The leader forgets what an added member has acknowledged earlier. That replica may have been a member before,

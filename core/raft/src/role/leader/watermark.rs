@@ -115,5 +115,6 @@ impl State {
 
 /// Returns how many copies a record needs: `min.insync.replicas`, capped at the number of data voters as in Kafka.
 pub(super) fn copies_needed(state: &State) -> usize {
-    state.settings().min_in_sync.min(state.configuration().data_voters().count()).max(1)
+    let cap = state.configuration().data_voters().count().max(usize::from(state.settings().kept_copies));
+    state.settings().min_in_sync.min(cap).max(1)
 }

@@ -20,6 +20,11 @@ impl Cluster {
         self
     }
 
+    /// Sets the carried producers for the processes that start or learn of the order from now on.
+    pub fn carry(&mut self, producers: Option<&[millrace_types::ProducerId]>) {
+        self.config.carried = producers.map(Into::into);
+    }
+
     /// Lets one process learn of the order to promote.
     pub fn promote(&mut self, at: usize) {
         let replication = Replication { origin: Origin::Promoted, ..self.membership.replication };

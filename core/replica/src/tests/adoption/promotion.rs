@@ -112,3 +112,21 @@ fn no_write_takes_the_offset_of_a_copied_record_that_a_recovery_has_lost() {
     cluster.run(3_000);
     assert_eq!((cluster.write("own"), cluster.view(2).aborted_at_cut()), (4, vec![(7, 0)]));
 }
+
+#[test]
+pub(super) fn a_carried_transaction_stays_open_under_each_leader() {
+    let mut cluster = mirror(3);
+    copy(&mut cluster, &[(0, transactional(9)), (1, transactional(8))]).unwrap();
+    cluster.carry(Some(&[8]));
+    cluster.promote(0);
+    assert_eq!(cluster.write("own"), 3);
+    // The next leader has the cut, but not the order.
+    cluster.carry(None);
+    restart(&mut cluster);
+    cluster.carry(Some(&[8]));
+    let leader = cluster.leader().unwrap();
+    cluster.promote(leader);
+    assert_eq!(cluster.write("more"), 4);
+    let view = cluster.view(leader);
+    assert_eq!((view.aborted_at_cut(), view.log.last_stable_offset()), (vec![(9, 0)], 1));
+}

@@ -30,10 +30,34 @@ pub enum JobCase {
     Forced,
     /// Another command has succeeded.
     Allowed,
+    /// A job was accepted under a lease.
+    Leased,
+    /// A lease has ended without its confirmation.
+    Unconfirmed,
+    /// Dead jobs were sent again.
+    Redriven,
+    /// A guard has protected dead letters.
+    LettersGuarded,
+    /// Compaction was switched on.
+    Compacted,
+    /// Tiering was switched off.
+    Untiered,
+    /// The group's offsets in the topic were deleted.
+    Forgotten,
+    /// A job was committed in a partition that a reassignment had changed.
+    Reassigned,
+    /// A request has elected a preferred leader.
+    Elected,
+    /// A consumer's commit under the queue's name was refused.
+    CommitRefused,
+    /// A default of the brokers was changed.
+    Inherited,
+    /// The queue was deleted.
+    QueueDeleted,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 24] = [
     "jobs done",
     "beyond their lock's duration",
     "after an hour",
@@ -46,6 +70,18 @@ const NAMES: [&str; 12] = [
     "commands refused",
     "forced",
     "allowed",
+    "done under leases",
+    "leases unconfirmed",
+    "redrives",
+    "refusals for dead letters",
+    "switches to compaction",
+    "ends of tiering",
+    "deletions of offsets",
+    "jobs in reassigned partitions",
+    "elections",
+    "commits refused",
+    "changed defaults",
+    "deletions of the queue",
 ];
 
 /// How often each [`JobCase`] has happened.

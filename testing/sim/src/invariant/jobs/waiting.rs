@@ -39,6 +39,9 @@ impl Jobs {
             }
             let Some(holder) = job.holder().filter(|_| own.is_calm) else { continue };
             let has_lasted = |since: Micros, limit_ms| is_over(since.max(job.past.changed_at), limit_ms);
+            if job.lease_end().is_some_and(|end| has_lasted(end, 0)) {
+                return self.blame(*value, "hung", format!("is locked at {at}, after the end of its lease"));
+            }
             // The coordinator takes ten seconds of silence for a pause.
             if self.gone.get(holder).is_some_and(|since| has_lasted(*since, (2 * own.lock_ms).max(10_000))) {
                 return self.blame(*value, "hung", format!("is locked at {at} for a worker that is gone"));

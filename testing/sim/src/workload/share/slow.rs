@@ -160,11 +160,8 @@ impl SlowWorker {
         let (jobs, member) = (&mut cx.history.jobs, self.core.member_id());
         let Some(job) = jobs.all.get_mut(&value) else { return };
         job.note(cx.now, format!("the acceptance of {member} gets {result:?}"));
-        let is_open = job.state.as_ref().is_some_and(|state| state.count == count && state.holder.is_none());
-        if is_open && job.past.last_holder.as_deref() == Some(member) && !job.past.may_go && jobs.own.is_calm {
-            let result = jobs.blame(value, "accepted", "is unfinished after an uncontested acceptance");
-            cx.history.check(result);
-        }
+        let result = jobs.check_accepted(value, member, count);
+        cx.history.check(result);
     }
 }
 

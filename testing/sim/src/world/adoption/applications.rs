@@ -158,11 +158,14 @@ impl Application {
         Some(code)
     }
 
-    /// Repeats a batch until it is acknowledged, or refused for its sequence. Returns whether it is acknowledged.
+    /// Repeats a batch until it is acknowledged, or the topic has returned. Returns false if its sequence is refused.
     async fn deliver(&self, name: &'static str, producer: ProducerId, sequence: i32) -> bool {
         loop {
             match self.produce(name, producer, sequence).await {
                 Some(ErrorCode::None) => return true,
+                Some(ErrorCode::PolicyViolation) if self.handle.with(move |world| world.has_returned(name)).await => {
+                    return true;
+                }
                 Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId) => return false,
                 _ => self.handle.pause(250_000).await,
             }

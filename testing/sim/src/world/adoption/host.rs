@@ -86,7 +86,7 @@ impl LocalCluster for Host {
 
     fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
         self.note(format!("proposes {command:?}"));
-        if let Command::Adoption(AdoptionCommand::Promote(_, kind)) = command {
+        if let Command::Adoption(AdoptionCommand::Promote(_, kind) | AdoptionCommand::Carry { kind, .. }) = command {
             let (process, checked_at) = (self.process, (kind == Promotion::Checked).then_some(self.since));
             self.handle.act(move |world| {
                 world.adoption.checked_at = world.adoption.checked_at.or(checked_at);
@@ -106,6 +106,10 @@ impl LocalCluster for Host {
             let (reports, delay) = (world.reports(world.machine_of(process).unwrap_or(0)), world.wire_delay());
             world.later(1 + delay, |_| promise.keep(reports));
         }))
+    }
+
+    fn is_returning(&self) -> Boxed<'_, bool> {
+        Box::pin(self.handle.with(|world| world.adoption.is_returning))
     }
 
     fn rooms(&self) -> Boxed<'_, BTreeMap<BrokerId, u64>> {

@@ -3,7 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `host.rs` | the fetcher and the executor of a broker |
-//! | `operator.rs`, `applications.rs` | the commands; clients that move |
+//! | `operator.rs`, `applications.rs`, `sink.rs` | the commands; clients that move |
 //! | `script.rs`, `script_front.rs` | the logs and the answers of the scripted source |
 //! | `faults.rs` | the faults that aim at the races of rule E11 |
 //! | `watch.rs`, `told.rs`, `verdict.rs` | the checks after each step, after each command, and at the end |
@@ -14,6 +14,7 @@ mod host;
 mod operator;
 mod script;
 mod script_front;
+mod sink;
 mod told;
 mod verdict;
 mod watch;
@@ -50,6 +51,10 @@ pub(super) struct Adoption {
     checked_at: Option<Micros>,
     /// Whether a promotion has reported a fence, and no `return` has begun since.
     is_fenced: bool,
+    /// Whether a `return` runs.
+    is_returning: bool,
+    /// Whether the operator has agreed to the abort of open transactions.
+    may_abort: bool,
     /// The machine that learns of the promotion late.
     unaware: Option<usize>,
     /// Whether our brokers have lost the source for good.

@@ -31,7 +31,8 @@ use crate::world::{Phase, World};
 const JOB_TIME: Duration = Duration::from_secs(4);
 
 /// The conditions that the operator waives once a command has named them.
-const WAIVABLE: [Condition; 3] = [Condition::Gaps, Condition::OpenTransactions, Condition::Stray];
+const WAIVABLE: [Condition; 4] =
+    [Condition::Gaps, Condition::LostTransactions, Condition::OpenTransactions, Condition::Stray];
 
 impl World {
     pub(super) fn start_operator(&self, own: AdoptionOptions) {
@@ -83,6 +84,9 @@ async fn operate(handle: Handle, own: AdoptionOptions, safety: u64) {
         handle.spawn(Owner::Run("the rival"), async move { _ = rival.promote(kind, true, false).await });
     }
     let mut operator = Operator::new(&handle);
+    if kind == Promotion::Checked && !own.has_queue && super::sink::start(&handle).await {
+        operator.waived.push(Condition::OpenTransactions);
+    }
     operator.promote_at_last(kind, own.fences, !has_rival).await;
     if own.has_queue && handle.with(World::promote_book).await.is_some() {
         carry::resume(&handle).await;
@@ -151,6 +155,8 @@ impl Operator {
     }
 
     async fn promote(&mut self, kind: Promotion, fence: bool, is_alone: bool) -> bool {
+        let may_abort = kind == Promotion::Forced || self.waived.contains(&Condition::LostTransactions);
+        self.handle.act(move |world| world.adoption.may_abort |= may_abort);
         let promote = async move |host: &Host, waived: &[Condition]| {
             let had_mirrors = host.directory.image().topics().any(|topic| topic.is_mirror());
             let promoted = match kind {
@@ -198,7 +204,9 @@ impl Operator {
         let [verifies, returns, ends] = self.handle.with(draw).await;
         self.handle.pause(600_000).await;
         for (kind, is_drawn) in [(Kind::Verify, verifies), (Kind::Return, returns)] {
+            self.handle.act(move |world| world.adoption.is_returning = is_drawn && kind == Kind::Return);
             _ = is_drawn && (self.job(kind).await || self.job(kind).await);
+            self.handle.act(|world| world.adoption.is_returning = false);
         }
         for _ in (0..2).filter(|_| ends) {
             let end = async |host: &Host, waived: &[Condition]| {

@@ -32,6 +32,11 @@ impl World {
             || source.ledger(part).is_some_and(|one| one.losses > 0)
     }
 
+    /// Whether the topic `name` refuses writes after a finished return.
+    pub(super) fn has_returned(&self, name: &str) -> bool {
+        self.newest.as_deref().and_then(|image| image.return_refusal(image.topic(name)?)).is_some()
+    }
+
     fn is_explained(&self, part: &Part, stop: Stop) -> bool {
         let source = &self.adoption.source;
         let is_recovered = source.cluster.as_ref().is_some_and(|cluster| cluster.options.forces());
@@ -87,7 +92,10 @@ impl World {
         if self.adoption.source.script.stop(part).is_some() || !mirror.ends_in(source, source, part.topic == TABLE) {
             return Some("has not stopped");
         }
-        (source.losses == 0 && self.lacks_offset(part, Micros::MAX)).then_some("lacks the offset of a group")
+        // A stopped mirror holds back the offsets of all groups (rule E10).
+        let is_held = self.reports(0).values().any(|other| other.stop.is_some_and(|stop| stop != Stop::Gone));
+        (source.losses == 0 && !is_held && self.lacks_offset(part, Micros::MAX))
+            .then_some("lacks the offset of a group")
     }
 
     /// Whether a group lacks the last offset that the source has acknowledged, if that was `before` this time.

@@ -90,6 +90,7 @@ impl World {
         let Some(source) = self.adoption.source.ledger(part) else { return Ok(()) };
         let passed = now.proposed.filter(|cut| now.high_watermark > mirror.ledger.end.max(*cut));
         now.cut.or(passed).map_or(Ok(()), |cut| mirror.cut_at(cut))?;
+        mirror.carried = self.newest.as_deref().and_then(|image| image.topic(&part.topic)?.settings.carried.clone());
         mirror.start_at(now.start, source, is_mirror)?;
         // A failed disk may hide the batches. The verdict waits until they are read.
         for batch in ledger::read(&view.log, mirror.ledger.end..now.high_watermark).unwrap_or_default() {

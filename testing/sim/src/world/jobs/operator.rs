@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Timestamp};
 
-use super::requests::Resource::{Group, Topic};
+use super::requests::Resource::{Brokers, Group, Topic};
 use super::requests::{self, Code, Command, Log};
 use crate::invariant::jobs::{Conduct, Job, JobCase, Jobs, Plan};
 use crate::ledger::{Hold, InFlight};
@@ -17,31 +17,31 @@ use crate::options::{DEAD_LETTERS, JOBS, JobsOptions, MAX_LOCKS, WORKERS};
 use crate::world::tasks::Handle;
 use crate::world::{Phase, World};
 
-const DONE: Code = Some(ErrorCode::None);
-const REFUSED: Code = Some(ErrorCode::PolicyViolation);
+pub(super) const DONE: Code = Some(ErrorCode::None);
+pub(super) const REFUSED: Code = Some(ErrorCode::PolicyViolation);
 const ORDERING: &str = "share.ordering";
 const LETTERS: &str = "errors.deadletterqueue.topic.name";
 const ISOLATION: &str = "share.isolation.level";
 const BACKOFF: &str = "share.retry.backoff.ms";
 const NAMES: &str = "queue.names";
+const POLICY: &str = "log.cleanup.policy";
 const MODE: &str = "delivery.mode";
 
 /// The states of the unfinished jobs before a command, and whether its guard protects each.
 type Before = BTreeMap<Value, (InFlight, bool)>;
 
-struct Operator {
-    handle: Handle,
-    own: JobsOptions,
+pub(super) struct Operator {
+    pub(super) handle: Handle,
+    pub(super) own: JobsOptions,
     /// How many more jobs may be slow or hang. It bounds the length of the run.
     slow_jobs: u64,
-    rng: SeededRng,
+    pub(super) rng: SeededRng,
 }
 
 pub(super) async fn run(handle: Handle, own: JobsOptions, rng: SeededRng) {
-    let letters = [("errors.deadletterqueue.group.enable", "true".to_owned()), ("flush.messages", "1".to_owned())];
-    requests::ensure(&handle, DEAD_LETTERS, 1, &letters).await;
     let slow_jobs = if own.longest_ms > own.unit_ms { 2 } else { 3 };
     let mut operator = Operator { handle: handle.clone(), own, slow_jobs, rng };
+    operator.ensure_letters().await;
     loop {
         match requests::set(&handle, Group, &own.group()).await {
             DONE => break,
@@ -51,9 +51,14 @@ pub(super) async fn run(handle: Handle, own: JobsOptions, rng: SeededRng) {
     }
     operator.logs().await;
     handle.until(|world| world.phase != Phase::Setup).await;
+    if own.has_store && operator.rng.chance(70) {
+        operator.require(&Command::Tier(true)).await;
+    }
     for step in 0..operator.rng.between(8, 20) {
         let logs = operator.logs().await;
-        if step > 1 && operator.rng.chance(own.command_percent) {
+        if own.is_wide && step > 3 && operator.rng.chance(25) {
+            operator.tend_letters(&logs).await;
+        } else if step > 1 && operator.rng.chance(own.command_percent) {
             operator.operate(&logs).await;
         } else {
             let floods = step == 0 && operator.rng.chance(20);
@@ -69,7 +74,7 @@ pub(super) async fn run(handle: Handle, own: JobsOptions, rng: SeededRng) {
         let code = operator.send(&logs, false).await;
         operator.drain().await;
         if code == DONE {
-            return;
+            return handle.act(|world| world.history.jobs.is_over = true);
         }
     }
 }
@@ -82,7 +87,7 @@ impl Operator {
     async fn logs(&self) -> Vec<Log> {
         loop {
             requests::ensure(&self.handle, JOBS, self.own.partitions, &self.own.topic()).await;
-            if let Some(logs) = self.handle.with(|world| requests::logs(world)).await {
+            if let Some(logs) = self.handle.with(|world| requests::logs(world, JOBS)).await {
                 return logs;
             }
             self.handle.sleep(200_000).await;
@@ -95,6 +100,7 @@ impl Operator {
         };
         loop {
             self.handle.sleep(100 * self.own.unit_ms).await;
+            self.ensure_letters().await;
             if self.handle.with(is_empty).await {
                 return;
             }
@@ -133,13 +139,19 @@ impl Operator {
         for _ in 0..self.rng.pick(&[1, 1, 3, 8]) {
             plans.push(self.draw_job(wall));
         }
+        let log = self.rng.pick(logs);
+        self.append(log, plans, None).await
+    }
+
+    /// Sends new jobs, or those of the redrive of `queue`.
+    pub(super) async fn append(&self, log: Log, plans: Vec<Plan>, queue: Option<&str>) -> Code {
         let enter = move |world: &mut World| {
             let jobs: BTreeMap<_, _> = plans.into_iter().map(|plan| (world.history.new_value(), plan)).collect();
             world.history.jobs.sent.extend(jobs.clone());
             jobs
         };
-        let (log, jobs) = (self.rng.pick(logs), self.handle.with(enter).await);
-        let code = requests::produce(&self.handle, log, &jobs).await;
+        let jobs = self.handle.with(enter).await;
+        let code = requests::produce(&self.handle, log, &jobs, queue).await;
         self.handle.act(move |world| {
             world.history.acks += u64::from(code == DONE);
             world.history.jobs.cases.count(JobCase::Full, code == REFUSED);
@@ -160,7 +172,7 @@ impl Operator {
         let log = rng.pick(logs);
         let offset = rng.between(0, log.end.cast_unsigned()).cast_signed();
         let command = match rng.below(if own.is_calm { 17 } else { 14 }) {
-            0 => Command::AddPartitions(i32::try_from(logs.len() + 1).unwrap_or(1)),
+            0 => Command::AddPartitions(JOBS, i32::try_from(logs.len() + 1).unwrap_or(1)),
             1 | 2 => Command::DeleteRecords(log, offset),
             3 => Command::DeleteTopic(log.partition.topic),
             4 | 5 => Command::Move(log, rng.pick(&[-1, offset, offset, log.end])),
@@ -194,9 +206,38 @@ impl Operator {
         (command, None)
     }
 
+    /// Draws a command that only wide runs have. Under faults, a harmful setting could come after its undoing.
+    async fn draw_wide_command(&mut self, logs: &[Log]) -> (Command, Option<Command>) {
+        let is_tiered = self.handle.with(|world| Some(world.newest.as_deref()?.topic(JOBS)?.is_tiered())).await;
+        let (own, is_tiered) = (self.own, is_tiered == Some(true));
+        if own.has_store && (own.is_calm || !is_tiered) && self.rng.chance(60) {
+            return (Command::Tier(!is_tiered), None);
+        }
+        match self.rng.below(if own.is_calm { 15 } else { 7 }) {
+            0 | 1 => (Command::DeleteOffsets, None),
+            2 => (Command::Set(Group, "share.worker.max.jobs", self.rng.pick(&[1, 3]).to_string()), None),
+            3 => (Command::Commit(self.rng.pick(logs)), None),
+            4 => (Command::DeleteCommit(self.rng.pick(logs)), None),
+            5 | 6 if !own.is_calm => (Command::Elect, None),
+            5..8 => {
+                let (key, values) =
+                    self.rng.pick(&[(POLICY, ["compact", "delete"]), ("log.retention.bytes", ["1", "-1"])]);
+                let [change, undo] = values.map(|value| Command::Set(Brokers, key, value.to_owned()));
+                (change, Some(undo))
+            }
+            8 => (Command::Replace, None),
+            9..12 => (Command::DeleteQueue, Some(Command::CreateQueue)),
+            _ => (Command::Compact, Some(Command::Set(Topic, "cleanup.policy", "delete".to_owned()))),
+        }
+    }
+
     async fn operate(&mut self, logs: &[Log]) {
-        let (command, undo) = self.draw_command(logs);
-        let (is_forced, resets) = (self.rng.chance(40), matches!(command, Command::Move(..) | Command::DeleteGroup));
+        let is_wide = self.own.is_wide && self.rng.chance(50);
+        let (command, undo) = if is_wide { self.draw_wide_command(logs).await } else { self.draw_command(logs) };
+        let compacts = matches!(command, Command::Compact | Command::Set(_, POLICY, _));
+        let is_forced = self.rng.chance(if compacts { 80 } else { 40 });
+        let resets =
+            matches!(command, Command::Move(..) | Command::DeleteGroup | Command::DeleteOffsets | Command::DeleteQueue);
         if is_forced {
             self.set_guards(false).await;
         }
@@ -204,16 +245,15 @@ impl Operator {
             self.handle.act(|world| world.pause_workers(true));
             self.handle.sleep(1_000 * self.own.fetch_wait_ms + 200_000).await;
         }
-        let sent = command.clone();
-        let before = self.handle.with(move |world| permit(&mut world.history.jobs, &sent, is_forced)).await;
-        let code = self.command(&command).await;
-        self.handle.act(move |world| {
-            world.check_jobs();
-            let result = judge(&mut world.history.jobs, &command, is_forced, code, &before);
-            world.history.check(result);
-        });
-        if let Some(undo) = undo.filter(|_| code != REFUSED) {
-            self.handle.pause(250 * self.own.unit_ms).await;
+        let code = self.checked(command.clone(), is_forced).await;
+        if self.own.is_wide && matches!(command, Command::DeleteGroup) {
+            // The queue has no group now, so its id looks free.
+            let log = self.rng.pick(logs);
+            self.checked(Command::Commit(log), is_forced).await;
+        }
+        if let Some(undo) = undo.filter(|_| if resets { code == DONE } else { code != REFUSED }) {
+            // The cleaner needs time for a pass.
+            self.handle.pause(if compacts { 1_000 } else { 250 } * self.own.unit_ms).await;
             self.require(&undo).await;
         }
         if resets {
@@ -225,20 +265,33 @@ impl Operator {
         }
     }
 
+    /// Sends a command, and judges its answer and its effect.
+    async fn checked(&self, command: Command, is_forced: bool) -> Code {
+        let sent = command.clone();
+        let before = self.handle.with(move |world| permit(&mut world.history.jobs, &sent, is_forced)).await;
+        let code = self.command(&command).await;
+        self.handle.act(move |world| {
+            world.check_jobs();
+            let result = judge(&mut world.history.jobs, &command, is_forced, code, &before);
+            world.history.check(result);
+        });
+        code
+    }
+
     async fn set_guards(&self, is_on: bool) {
         self.require(&Command::Set(Topic, "queue.guard.enable", is_on.to_string())).await;
         self.require(&Command::Set(Group, "share.guard.enable", is_on.to_string())).await;
     }
 
     /// Sends a command that only a fault may keep from succeeding.
-    async fn require(&self, command: &Command) {
+    pub(super) async fn require(&self, command: &Command) {
         let code = self.command(command).await;
         if self.own.is_calm && code != DONE {
             self.fail(format!("{command:?} gets {code:?}"));
         }
     }
 
-    async fn command(&self, command: &Command) -> Code {
+    pub(super) async fn command(&self, command: &Command) -> Code {
         self.note(format!("operator: {command:?}"));
         let code = command.send(&self.handle).await;
         self.note(format!("operator: the error code is {code:?}"));
@@ -271,7 +324,7 @@ impl Command {
         match self {
             Self::DeleteRecords(log, end) | Self::Move(log, end) => job.partition == log.partition && job.offset < *end,
             Self::Purge(logs) => logs.iter().any(|log| job.partition == log.partition && job.offset < log.end),
-            Self::DeleteTopic(_) | Self::Set(_, LETTERS | NAMES, _) => true,
+            Self::DeleteTopic(_) | Self::Set(_, LETTERS | NAMES, _) | Self::DeleteQueue | Self::Tier(false) => true,
             _ => false,
         }
     }
@@ -283,8 +336,8 @@ impl Command {
             Self::Purge(_) => false,
             Self::Move(log, ..0) => is_begun && job.partition == log.partition,
             Self::Move(..) => is_begun && self.removes(job),
-            Self::DeleteGroup => is_begun,
-            Self::AddPartitions(_) | Self::Set(_, ORDERING, _) => jobs.own.is_ordered,
+            Self::DeleteGroup | Self::DeleteOffsets => is_begun,
+            Self::AddPartitions(..) | Self::Set(_, ORDERING, _) => jobs.own.is_ordered,
             Self::Set(_, MODE, _) => jobs.own.is_scheduled,
             Self::Set(_, ISOLATION, _) => true,
             _ => self.removes(job),
@@ -303,6 +356,7 @@ fn permit(jobs: &mut Jobs, command: &Command, is_forced: bool) -> Before {
         job.past.may_be_early |= is_forced && matches!(command, Command::Set(_, MODE, _));
     }
     match *command {
+        Command::Compact if is_forced && !jobs.own.is_scheduled => jobs.allow_compaction(),
         Command::DeleteTopic(id) if is_forced => jobs.doomed.extend([id]),
         Command::DeleteRecords(log, end) | Command::Move(log, end) if !jobs.own.is_calm => {
             jobs.overdue.push((log.partition.partition, end));
@@ -320,8 +374,27 @@ fn judge(jobs: &mut Jobs, command: &Command, is_forced: bool, code: Code, before
     jobs.cases.count(JobCase::Refused, code == REFUSED);
     jobs.cases.count(if is_forced { JobCase::Forced } else { JobCase::Allowed }, code == DONE);
     jobs.exceptions.was_reordered |= code != REFUSED && matches!(command, Command::Set(_, ORDERING, _));
+    match command {
+        Command::Compact if code == DONE && (!is_forced || jobs.own.is_scheduled) => {
+            let text = format!("jobs are compacted that are delayed or guarded: {:?}", jobs.commands);
+            return Err(Violation { invariant: "guarded", text });
+        }
+        Command::Compact => jobs.cases.count(JobCase::Compacted, code == DONE),
+        Command::Tier(false) => jobs.cases.count(JobCase::Untiered, code == DONE),
+        Command::Commit(_) | Command::DeleteCommit(_) if code == DONE => {
+            let text = format!("a consumer group has the queue's id: {:?}", jobs.commands);
+            return Err(Violation { invariant: "guarded", text });
+        }
+        Command::Commit(_) => jobs.cases.count(JobCase::CommitRefused, code == Some(ErrorCode::GroupIdNotFound)),
+        Command::Elect => jobs.cases.count(JobCase::Elected, code == DONE),
+        Command::Set(Brokers, ..) => jobs.cases.count(JobCase::Inherited, code == DONE),
+        Command::DeleteQueue => jobs.cases.count(JobCase::QueueDeleted, code == DONE),
+        Command::DeleteOffsets => jobs.cases.count(JobCase::Forgotten, code == DONE),
+        _ => {}
+    }
     // Dead jobs also keep their queue from leaving the dead-letter topic.
     let is_harmless = before.is_empty() && !matches!(command, Command::Set(_, LETTERS, _));
+    let is_harmless = is_harmless || matches!(command, Command::Replace | Command::Set(Brokers, ..));
     if jobs.own.is_calm && code == REFUSED && (is_forced || is_harmless) {
         let text = format!("a command is refused that is forced or meets no job: {:?}", jobs.commands);
         return Err(Violation { invariant: "guarded", text });

@@ -89,7 +89,7 @@ impl Tiering {
 
 impl World {
     pub(super) fn seat_seeker(&mut self) {
-        if self.options.tiered.is_some() && self.options.restore.is_none() {
+        if self.options.checks_tiers() && self.options.restore.is_none() {
             let rng = self.tiering.rng.split();
             self.seat(Box::new(Seeker::new(&self.options, rng)));
         }

@@ -128,7 +128,7 @@ impl World {
     /// Checks the tiers of the replica `view` on machine `at`.
     pub(in crate::world) fn watch_tiers(&mut self, at: usize, view: &PartitionView) {
         let (now, partition, log) = (self.micros(), view.partition, &view.log);
-        let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.tiered.is_some()) else {
+        let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.checks_tiers()) else {
             return;
         };
         let (own, coverage, who) = (&mut self.tiering, &mut self.history.coverage, process.broker());

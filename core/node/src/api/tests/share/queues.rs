@@ -7,7 +7,7 @@ use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest};
 use millrace_coordinator::{Cause, DeadJob};
 use millrace_metadata::config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, TAKES_DEAD_LETTERS};
 use millrace_pools::Owner;
-use millrace_protocol::{BatchBuilder, CRC_START, Codec, HEADER_LEN, RecordFields, RecordIter, crc32c};
+use millrace_protocol::{BatchBuilder, Codec, RecordFields, RecordIter};
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal};
 
@@ -161,12 +161,9 @@ fn one_call_finishes_a_job_and_acquires_the_next_one_of_its_key() {
 fn a_batch_that_cannot_be_decompressed_runs_alone() {
     let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
     fixture.schedule(Codec::None, &[("a", 0)]);
-    let mut batch =
-        BatchBuilder::new(fixture.world.now.wall, Codec::Zstd).push(Some(b"a"), None).build().unwrap().to_vec();
-    batch[HEADER_LEN..].fill(0xff);
-    let checksum = crc32c(&batch[CRC_START..]);
-    batch[CRC_START - 4..CRC_START].copy_from_slice(&checksum.to_be_bytes());
-    fixture.world.request(fixture.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch.into())]));
+    let value = vec![0; RecordIter::MAX_DECOMPRESSED];
+    let batch = BatchBuilder::new(fixture.world.now.wall, Codec::Zstd).push(Some(b"a"), Some(&value)).build().unwrap();
+    fixture.world.request(fixture.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch)]));
     fixture.schedule(Codec::None, &[("b", 0), ("c", 0)]);
     for (first, last) in [(0, 0), (1, 1), (2, 3)] {
         assert_eq!(acquired(&fixture.fetch("a", 9)), [(first, last, 1)]);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use millrace_coordinator::{GroupRequest, LeaseCall, LeaseStep, Outcome, ShareCall, ShareRequest};
 use millrace_protocol::{BatchBuilder, BatchHeader, CRC_START, Codec, HEADER_LEN, RecordFields, RecordIter, crc32c};
-use millrace_types::ErrorCode;
+use millrace_types::{ErrorCode, TopicPartition};
 
 use super::{EARLIEST, Fixture, acquired};
 use crate::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
@@ -90,6 +90,15 @@ fn a_parked_session_gives_up_its_place_and_its_job_is_still_accepted() {
     assert_eq!(["b", "c"].map(|member| fixture.fetch(member, 1).error_code), [0, 0]);
     assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
     assert_eq!(fixture.fetch("a", 1).error_code, ErrorCode::ShareSessionNotFound.code());
+}
+
+#[test]
+fn a_former_leader_takes_the_acceptance_of_a_running_job() {
+    let mut fixture = Fixture::new(QUEUE);
+    fixture.produce(0, &["slow"]);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(0, 0, 1)]);
+    fixture.world.follow(TopicPartition::new(fixture.topic, 0), 7, None);
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
 }
 
 #[test]

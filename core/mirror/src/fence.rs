@@ -11,17 +11,18 @@ use std::time::Duration;
 use millrace_ask::{Brokers, together};
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
-use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, ReturnStage};
 use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::TopicId;
 use millrace_types::acl::{Acl, ResourceType};
 
-use crate::change::propose;
 use crate::change::security::{fence_acl, fence_of, has_acl};
+use crate::change::{fresh_image, propose};
 use crate::error::{Error, Result, some_of};
 use crate::host::LocalCluster;
 use crate::readiness::access::{against_fence, allows_everyone, hides_allow_everyone};
+use crate::readiness::within;
 use crate::source::{self, Config};
 use crate::timing::Timing;
 
@@ -30,23 +31,27 @@ const PAUSE: Duration = Duration::from_millis(20);
 const PAUSES: u32 = 7;
 
 /// This broker's right to change some fences.
-pub(super) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
+pub(crate) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
 
 impl Claim {
     /// Fails while another broker has one of the fences. The claim outlasts the longest check.
     #[mutation(LiftAnyFence => Ok(Self(None)))]
-    pub(super) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
+    pub(crate) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
         let (image, now) = (here.image(), here.now().wall);
         let Some(broker) = image.local().broker.filter(|_| image.membership().supports(Feature::FenceClaims)) else {
             return Ok(Self(None));
         };
-        let time = timing.still + 15 * timing.retry_budget;
+        let time = Self::duration(timing);
         let owner = FenceOwner { broker, until: now.saturating_add(time.as_millis().try_into().unwrap_or(i64::MAX)) };
         propose(here, AdoptionCommand::Claim(topics.clone(), owner, now)).await?;
         Ok(Self(Some((topics, owner))))
     }
 
-    pub(super) async fn release(self, here: &dyn LocalCluster) {
+    fn duration(timing: Timing) -> Duration {
+        timing.still + 15 * timing.retry_budget
+    }
+
+    pub(crate) async fn release(self, here: &dyn LocalCluster) {
         if let Some((topics, owner)) = self.0
             && let Err(error) = propose(here, AdoptionCommand::Release(topics, owner)).await
         {
@@ -59,7 +64,7 @@ impl Claim {
 ///
 /// If the source allows everyone on a topic without ACLs, the denial would lock out the readers, so another ACL first
 /// allows the rest. On any other source that ACL would open the topic. So the fence needs proof of either.
-pub(super) async fn raise(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[Arc<Topic>]) -> Result<()> {
+pub(crate) async fn raise(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[Arc<Topic>]) -> Result<()> {
     let (acls, cluster) = (source::acls(source, Target::Any).await?, source::cluster(source).await?);
     let config = match source::broker_config(source, &cluster).await {
         Err(Error::Forbidden(..)) => None,
@@ -115,7 +120,7 @@ async fn is_open(
 }
 
 /// Fails unless the source still denies writes to all of `topics`.
-pub(super) async fn confirm(source: &dyn Brokers, topics: &[Arc<Topic>]) -> Result<()> {
+pub(crate) async fn confirm(source: &dyn Brokers, topics: &[Arc<Topic>]) -> Result<()> {
     let acls = source::acls(source, Target::Any).await?.unwrap_or_default();
     let names = topics.iter().map(|topic| &*topic.name);
     let open: Vec<&str> =
@@ -142,6 +147,72 @@ async fn add(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[&str], kin
     spread(source, here, &acls, true).await
 }
 
+/// Raises the fence again after a failed return, unless another run has finished it.
+#[mutation(FailedReturnLiftsFence => Ok(()))]
+pub(crate) async fn restore_fence(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    timing: Timing,
+    topics: &[TopicId],
+) -> Result<()> {
+    let claim = Claim::take(here, timing, topics.to_vec()).await?;
+    let image = here.image();
+    let mut topics: Vec<_> = topics.iter().filter_map(|id| image.topic_by_id(*id)).cloned().collect();
+    topics.retain(|topic| image.link_of(topic).is_some() && image.return_refusal(topic).is_none());
+    let raised = raise(source, here, &topics).await;
+    claim.release(here).await;
+    raised
+}
+
+/// Whether a return has lifted the topic's fence, or is about to, and is not done.
+pub(crate) fn is_unfenced(topic: &Topic) -> bool {
+    topic.adopted.as_ref().is_some_and(|adopted| adopted.return_stage == Some(ReturnStage::Unfenced))
+}
+
+/// Raises the fence for a return that was cancelled or has lost its broker.
+///
+/// This takes the claim before it looks for a return, and a return is listed before it waits for the claim. So one of
+/// them sees the other, even on the same broker.
+#[mutation(KilledReturnLiftsFence => Ok(()))]
+pub(crate) async fn refence(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    timing: Timing,
+    ids: &[TopicId],
+) -> Result<()> {
+    let claim = Claim::take(here, timing, ids.to_vec()).await?;
+    let raised = async {
+        if here.is_returning().await {
+            return Ok(());
+        }
+        let image = fresh_image(here).await?;
+        let mut topics: Vec<_> = ids.iter().filter_map(|id| image.topic_by_id(*id)).cloned().collect();
+        topics.retain(|topic| image.link_of(topic).is_some() && is_unfenced(topic));
+        raise(source, here, &topics).await?;
+        if here.is_returning().await {
+            return Ok(());
+        }
+        propose(here, AdoptionCommand::Stage(topics.iter().map(|topic| topic.id).collect(), ReturnStage::Refenced))
+            .await
+    };
+    let raised = within(here, 4 * timing.retry_budget, raised).await;
+    claim.release(here).await;
+    raised?
+}
+
+/// Lets a return wait until [`refence`] has ended.
+async fn await_refence(here: &dyn LocalCluster, timing: Timing, topics: &[TopicId]) {
+    let is_claimed = || {
+        let (image, now) = (here.image(), here.now().wall);
+        let mut all = topics.iter().filter_map(|id| image.topic_by_id(*id)?.adopted.as_ref());
+        all.any(|one| one.return_stage.is_some() && one.fence_owner.is_some_and(|owner| owner.until > now))
+    };
+    let deadline = here.now().instant.after(Claim::duration(timing));
+    while is_claimed() && here.now().instant < deadline {
+        here.sleep(timing.poll).await;
+    }
+}
+
 /// Deletes the ACLs that a fence has added for `topics`, if there are any.
 pub(crate) async fn lift_fence(
     source: &dyn Brokers,
@@ -157,6 +228,7 @@ pub(crate) async fn lift_fence(
             .cloned()
             .collect::<Vec<_>>()
     };
+    await_refence(here, timing, topics).await;
     let before = fenced();
     if before.is_empty() {
         return Ok(());

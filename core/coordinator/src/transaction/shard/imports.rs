@@ -1,0 +1,115 @@
+//! Takes in the ids of an adoption's source, and lets them count once a promotion has carried them (adoption E17).
+
+use std::sync::Arc;
+
+use millrace_types::{ErrorCode, Now};
+
+use super::TransactionShard;
+use super::memory::{id_memory, open_memory};
+use crate::transaction::config::Standing;
+use crate::transaction::request::{ImportedId, TransactionImport, TransactionRequest};
+use crate::transaction::response::{IdImport, TransactionResponse};
+use crate::transaction::state::TransactionState::{Ongoing, Prepare};
+use crate::transaction::stored::TransactionMetadata;
+use crate::transaction::{Out, record};
+
+impl TransactionShard {
+    pub(super) fn import(&mut self, now: Now, import: &TransactionImport, out: &mut Out) -> TransactionResponse {
+        if import.read < self.last_read {
+            return TransactionResponse::Failed(ErrorCode::FencedStateEpoch);
+        }
+        self.last_read = import.read;
+        TransactionResponse::Imported(import.ids.iter().map(|one| self.import_id(now, import, one, out)).collect())
+    }
+
+    fn import_id(&mut self, now: Now, import: &TransactionImport, one: &ImportedId, out: &mut Out) -> IdImport {
+        let (id, read) = (&one.id, Some(import.read));
+        let next = TransactionMetadata { cluster: import.cluster, read, updated: now.wall, ..one.state.stored() };
+        self.settle(now, id, out);
+        let known = self.entries.get(id);
+        let stays = |known: &TransactionMetadata| match known.read {
+            Some(_) => known.read > read,
+            None => !(import.is_first && has_gone_on(known, &next, one.is_carried)),
+        };
+        if self.fold_of(id).is_some() || known.is_some_and(stays) {
+            return IdImport::Used;
+        }
+        // A promotion that is refused must not suspend the ids that an earlier one has carried.
+        let is_same = |known: &TransactionMetadata| {
+            known.read.is_some() && next == (TransactionMetadata { read, updated: now.wall, ..known.clone() })
+        };
+        let is_carried = one.is_carried && !matches!(next.state, Prepare(_));
+        if is_carried && known.is_some_and(is_same) {
+            return IdImport::Done;
+        }
+        let next = Some(next).filter(|next| is_carried && self.has_room_for(id, next));
+        let result = if is_carried && next.is_none() { IdImport::NoRoom } else { IdImport::Done };
+        if known.is_some() || next.is_some() {
+            self.replace(now, id, next, out);
+        }
+        result
+    }
+
+    /// Idle ids leave room for the ids that their applications will take next.
+    fn has_room_for(&self, id: &str, next: &TransactionMetadata) -> bool {
+        let (owner, pools) = (self.owner(id), &self.config.pools);
+        let account = pools.ids.account(&owner);
+        let is_modest =
+            next.state == Ongoing || (account.held() < account.room() && pools.ids.used() < pools.ids.size() / 2);
+        (self.entries.contains_key(id) || (is_modest && id_memory(id, next) <= account.room()))
+            && open_memory(next) <= pools.open.account(&owner).room()
+            && record::max_size(id, next) <= self.config.max_record_bytes
+    }
+
+    /// Deletes an import that is void, and gives a carried transaction its whole timeout. Returns whether the id still
+    /// waits for its promotion.
+    pub(super) fn settle(&mut self, now: Now, id: &Arc<str>, out: &mut Out) -> bool {
+        let Some((stored, read)) = self.entries.get(id).and_then(|one| Some((one, one.read?))) else { return false };
+        let promotions = self.config.promotions.as_ref();
+        match promotions.map_or(Standing::Void, |all| all.standing(read, stored.producer.id, &stored.partitions)) {
+            Standing::Waiting => return true,
+            Standing::Void => self.replace(now, id, None, out),
+            Standing::Carried if stored.state == Ongoing => {
+                let own = TransactionMetadata { read: None, started: now.wall, updated: now.wall, ..stored.clone() };
+                self.replace(now, id, Some(own), out);
+            }
+            Standing::Carried => {}
+        }
+        false
+    }
+
+    /// Whether `request` needs an id that still belongs to the source. A new client may take an idle one's name.
+    pub(super) fn awaits_promotion(&mut self, now: Now, request: &TransactionRequest, out: &mut Out) -> bool {
+        let (id, is_new) = match request {
+            TransactionRequest::Init(init) => (&init.id, init.current.is_none()),
+            TransactionRequest::Add(add) | TransactionRequest::Verify(add) | TransactionRequest::Continue(add, _) => {
+                (&add.id, false)
+            }
+            TransactionRequest::End(end) => (&end.id, false),
+            _ => return false,
+        };
+        let is_waiting = self.settle(now, id, out);
+        if is_waiting && is_new && self.entries.get(id).is_some_and(|stored| stored.state != Ongoing) {
+            self.replace(now, id, None, out);
+            return false;
+        }
+        is_waiting
+    }
+
+    /// Whether the producer id may have moved to another cluster, whose higher epochs are in copied batches here.
+    pub(super) fn may_be_overtaken(&self, stored: &TransactionMetadata) -> bool {
+        stored.read.is_none() && self.config.promotions.as_ref().is_some_and(|all| all.has_copied_since(stored.updated))
+    }
+}
+
+/// Whether the producer has left this cluster for the source, as it does before a failback or after a rehearsal.
+fn has_gone_on(ours: &TransactionMetadata, theirs: &TransactionMetadata, is_carried: bool) -> bool {
+    let is_later = theirs.started > ours.updated;
+    let has_left = if ours.producer.id == theirs.producer.id {
+        is_later || theirs.producer.epoch > ours.producer.epoch
+    } else {
+        // Two applications may share the name. Only a carried transaction shows that the source's one is moving here.
+        is_later && is_carried && theirs.state == Ongoing
+    };
+    has_left && ours.partitions.is_empty()
+}
