@@ -60,6 +60,18 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "testing/checks/faults.c",
         ],
     ),
+    (
+        "applications",
+        &[
+            "core/coordinator",
+            "core/mirror",
+            "core/node/src/api",
+            "core/*transaction*",
+            "broker/*adopt*",
+            "docs/operating/from_kafka.md",
+            "testing/checks/programs",
+        ],
+    ),
     ("install", &["*Cargo.toml", "Cargo.lock", "rust-toolchain.toml", ".cargo", "broker/build.rs", "README.md"]),
 ];
 /// The files that every check with outside tools uses.
@@ -80,6 +92,8 @@ pub(crate) enum Candidate {
     Tiered,
     /// Give brokers slow disks, bad links and wrong clocks, and look for false alarms under load.
     Degraded,
+    /// Run Flink, Debezium and Spring through kills, and move Flink from a real Apache Kafka.
+    Applications,
     /// Run `cargo install` from a clone, and then the quickstart.
     Install,
 }
