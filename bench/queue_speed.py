@@ -133,8 +133,8 @@ def peers(options: argparse.Namespace) -> str:
 
 
 def earlier(options: argparse.Namespace) -> str:
-    """The load of `peers` beside another binary, by default the same one."""
-    flag = "-jobs=300000"
+    """The load of `peers` beside another binary, by default the same one. Shorter runs differ by a fifth."""
+    flag = "-jobs=3000000"
     with Cluster(options.binary, 1) as here, Cluster(options.earlier or options.binary, 1) as there:
         runs = {"this": lambda: ours(here, [], flag), "earlier": lambda: ours(there, [], flag)}
         (own, other), text = medians(options, runs)
