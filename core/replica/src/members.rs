@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_raft::{Change, Configuration, ConfigurationId, Event, ReplicaKey, Voter, VoterRole};
+use millrace_storage::LogConfig;
 use millrace_types::{Instant, Now};
 
 use crate::event::{ReplicaEffect, TargetVoters};
@@ -27,6 +28,8 @@ pub(crate) struct Members {
     tried: Option<ConfigurationId>,
     /// When to retry the membership change.
     retry_at: Instant,
+    /// The topic's `flush.messages`, while a move overrides it.
+    topic_flush_messages: Option<u64>,
 }
 
 /// The next step that brings the membership closer to the target.
@@ -57,14 +60,14 @@ struct MemberView<'a> {
 
 impl Default for Members {
     fn default() -> Self {
-        Self { target: TargetVoters::default(), tried: None, retry_at: Instant::NEVER }
+        Self { target: TargetVoters::default(), tried: None, retry_at: Instant::NEVER, topic_flush_messages: None }
     }
 }
 
 impl Members {
     pub(crate) fn set_target(&mut self, target: TargetVoters) {
         if self.target != target {
-            *self = Self { target, ..Self::default() };
+            *self = Self { target, topic_flush_messages: self.topic_flush_messages, ..Self::default() };
         }
     }
 
@@ -76,6 +79,21 @@ impl Members {
     #[mutation(AcknowledgeAloneInMove => 0)]
     pub(crate) fn kept_copies(&self) -> u8 {
         self.target.kept_copies
+    }
+
+    /// Returns the log's settings for the target, given those of the topic.
+    ///
+    /// A move to the witness's broker can leave one voter, which no election could give its lost records back. So it
+    /// flushes before each acknowledgement, and R15 removes no voter until all committed records are flushed.
+    #[mutation(CacheAloneInMove => of_topic)]
+    pub(crate) fn log_config(&mut self, of_topic: LogConfig) -> LogConfig {
+        self.topic_flush_messages = (self.target.kept_copies > 0).then_some(of_topic.flush_messages);
+        if self.topic_flush_messages.is_some() { LogConfig { flush_messages: 1, ..of_topic } } else { of_topic }
+    }
+
+    /// Returns the topic's settings, given those of the log.
+    pub(crate) fn topic_config(&self, of_log: &LogConfig) -> LogConfig {
+        LogConfig { flush_messages: self.topic_flush_messages.unwrap_or(of_log.flush_messages), ..of_log.clone() }
     }
 
     /// When to retry the membership change.

@@ -69,6 +69,8 @@ pub enum Mutation {
     DipBelowMinimum,
     /// A move to the witness's broker lowers the copies that records need, once a lost replica has no vote.
     AcknowledgeAloneInMove,
+    /// In a move to the witness's broker, the only voter acknowledges records from the page cache.
+    CacheAloneInMove,
     /// A restored replica elects itself because it was the only voter when the copy was taken (rule R22).
     LeadByRestoredConfiguration,
     /// A truncation removes committed records without setting them aside (rule R23).

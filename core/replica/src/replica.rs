@@ -239,7 +239,7 @@ impl Replica {
     }
 
     /// The settings of the consensus.
-    fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> Settings {
         let of_topic = consensus::settings(self.state.log.stored().config(), self.replication, &self.timing);
         Settings { kept_copies: self.members.kept_copies(), ..of_topic }
     }
@@ -412,7 +412,7 @@ impl Replica {
     }
 
     fn configure(&mut self, now: Now, log: LogConfig, replication: Replication, out: &mut Vec<ReplicaEffect>) {
-        self.state.log.configure(log);
+        self.state.log.configure(self.members.log_config(log));
         self.queues.iter_mut().for_each(|queues| queues.begin_again());
         self.replication = replication;
         self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
@@ -423,6 +423,8 @@ impl Replica {
         let before = self.members.kept_copies();
         self.members.set_target(target);
         if self.members.kept_copies() != before {
+            let of_topic = self.members.topic_config(self.state.log.stored().config());
+            self.state.log.configure(self.members.log_config(of_topic));
             self.configure_consensus(now, out);
         }
     }

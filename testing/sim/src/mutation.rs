@@ -324,6 +324,7 @@ mod table {
         (Replica::GrowFirst, STEPS),
         (Replica::DipBelowMinimum, STEPS),
         (Replica::AcknowledgeAloneInMove, MOVES),
+        (Replica::CacheAloneInMove, MOVES),
         (Replica::LeadByRestoredConfiguration, RESTORED),
         (Replica::DestroyCommitted, RESTORED),
         (Replica::ForgetCommittedAlone, RESTORED),

@@ -1,7 +1,7 @@
 //! A partition moves to other brokers, one replica after the other. No acknowledged record is lost. The old replicas
 //! are removed once they are no longer members.
 
-use millrace_raft::{RoleKind, Voter, VoterRole};
+use millrace_raft::{FlushMode, RoleKind, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{ErrorCode, Instant};
 
@@ -407,7 +407,38 @@ fn a_lost_replica_makes_way_for_the_broker_of_the_witness_and_records_need_as_ma
 }
 
 #[test]
+fn the_only_voter_of_a_move_keeps_cached_records_across_a_power_cut() {
+    for seed in 0..5 {
+        let cached = LogConfig { flush_messages: 1_000, ..config() };
+        let mut cluster = Cluster::with_witness(seed, 3, Some(2), cached, 1);
+        lead(&mut cluster);
+        for value in ["a", "b"] {
+            cluster.write(value);
+        }
+        let leader = cluster.leader().expect("a leader");
+        let voter = |at: usize| Voter { key: cluster.nodes[at].storage.me().key, role: VoterRole::Data };
+        let settled = TargetVoters::from(vec![voter(leader), voter(2)]);
+        let moving = TargetVoters { epoch: Some(1), kept_copies: 2, ..settled.clone() };
+        cluster.crash(1 - leader, CrashKind::Power);
+        cluster.step(leader, ReplicaEvent::Target(moving.clone()));
+        cluster.run(14_000);
+        assert!(!cluster.votes(1 - leader) && !cluster.votes(2));
+        cluster.write("c");
+        cluster.crash(leader, CrashKind::Power);
+        cluster.start(leader);
+        lead(&mut cluster);
+        assert_eq!(cluster.view(leader).log.log_end(), 3, "seed {seed}");
+        for (target, flush) in [(moving, FlushMode::Durable), (settled, FlushMode::PageCache)] {
+            cluster.step(leader, ReplicaEvent::Target(target));
+            assert_eq!(cluster.replica(leader).settings().flush, flush);
+        }
+    }
+}
+
+#[test]
 fn broken_rules_of_moves_are_noticed() {
+    let cached: fn() = the_only_voter_of_a_move_keeps_cached_records_across_a_power_cut;
+    assert_noticed("the_only_voter_of_a_move_flushes", &[(Mutation::CacheAloneInMove, cached)]);
     let alone: fn() = a_lost_replica_makes_way_for_the_broker_of_the_witness_and_records_need_as_many_copies;
     assert_noticed("a_move_keeps_the_minimum_of_copies", &[(Mutation::AcknowledgeAloneInMove, alone)]);
     type Raft = millrace_raft::mutation::Mutation;
