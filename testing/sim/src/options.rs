@@ -302,6 +302,9 @@ impl Options {
         self.choose_old_level(seed);
         self.widen_jobs(seed);
         self.restore.iter_mut().for_each(|own| own.has_slow_points = seed % 10 == 9);
+        if profile == Profile::Membership {
+            self.abandon_pairs(seed);
+        }
         if profile == Profile::Journals && seed % 4 == 3 {
             let rng = &mut SeededRng::new(!seed);
             self.draw_tiered(rng, kinds);

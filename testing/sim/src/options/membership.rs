@@ -63,6 +63,8 @@ pub enum Action {
     Readdress,
     /// Some machines are cut off from the others for so long that gossip declares them down.
     Isolate,
+    /// A broker is cut off from the others, and decommissioned meanwhile.
+    Abandon,
 }
 
 /// The options of a run in which brokers join and leave.
@@ -116,6 +118,25 @@ impl Options {
         let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
         if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
             own.old_level = u16::try_from(seed % u64::from(FEATURE_LEVEL)).unwrap_or(0);
+        }
+    }
+
+    /// Makes all topics pairs with a witness, and lets the operator decommission absent brokers. In a small cluster,
+    /// their replicas then move to the brokers of the witnesses.
+    pub(super) fn abandon_pairs(&mut self, seed: u64) {
+        let is_due = seed >= FIRST_SEED_OF_ALL_LEVELS && seed % 2 == 1;
+        let is_possible = self.moved_replicas_min() == 1 && !self.faults.is_calm();
+        let Some(own) = self.membership.as_mut().filter(|own| own.first >= 3 && own.origin != Origin::OldRelease)
+        else {
+            return;
+        };
+        if is_due && is_possible {
+            own.actions = vec![Action::Abandon, Action::Abandon, Action::Abandon, Action::Cancel, Action::Join];
+            (self.cluster.witness_any, self.cluster.moves_ms, self.safety_ms) = (true, 0, 2 * self.safety_ms);
+            (self.cluster.timing.lag_max, self.records) = (Duration::from_millis(100), 2 * self.records);
+            self.topics
+                .iter_mut()
+                .for_each(|topic| (topic.replicas, topic.min_in_sync) = (2, topic.min_in_sync.min(2)));
         }
     }
 

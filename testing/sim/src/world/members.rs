@@ -26,6 +26,7 @@ impl World {
         if !self.gone.contains(&key) && ghost.holds(key, raft.configuration()) {
             let meet = configurations::check(ghost, &self.gone);
             self.judge("configurations", partition, meet);
+            self.operator.changes.short += u64::from(!self.early_leavers(partition).is_empty());
         }
     }
 

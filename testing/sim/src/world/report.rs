@@ -63,6 +63,8 @@ pub struct Changes {
     pub destroyed: u64,
     /// Brokers that the cluster had to refuse: those on a copied disk, and new ones that asked for a member's id.
     pub intruders: u64,
+    /// Configurations that lacked a data voter, during a move to the broker of a witness.
+    pub short: u64,
     /// Restarts of old brokers with this release, by the feature level that the old release had finalized.
     pub upgrades: [u64; FEATURE_LEVEL as usize],
 }
@@ -77,18 +79,21 @@ impl AddAssign for Changes {
         self.healed += other.healed;
         self.destroyed += other.destroyed;
         self.intruders += other.intruders;
+        self.short += other.short;
         self.upgrades.iter_mut().zip(other.upgrades).for_each(|(own, other)| *own += other);
     }
 }
 
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders, upgrades } = self;
+        let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders, short, upgrades } =
+            self;
         write!(
             f,
             "{joins} brokers joined, {removals} removed, {acceptors} changes of acceptors, \
              {operations} operations done, {cancelled} cancelled, {healed} brokers healed, \
-             {destroyed} disks destroyed, {intruders} intruders, {upgrades:?} brokers upgraded by level"
+             {destroyed} disks destroyed, {intruders} intruders, {short} configurations short of a voter, \
+             {upgrades:?} brokers upgraded by level"
         )
     }
 }

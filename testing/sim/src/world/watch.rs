@@ -160,7 +160,9 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let elected = election::check(ghost, status.epoch, machine.number());
         let is_new = elected.as_ref().is_ok_and(|is_new| *is_new);
-        let durable = self.is_durable(partition);
+        // The last voter of a move must flush. Under random moves, it may be left from a target with one replica.
+        let must_flush = || is_new && self.options.cluster.moves_ms == 0 && !self.early_leavers(partition).is_empty();
+        let durable = self.is_durable(partition) || (raft.configuration().data_voters().count() == 1 && must_flush());
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
         let is_forced = is_new && self.tiering.forced.remove(&partition);

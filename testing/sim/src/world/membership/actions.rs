@@ -1,7 +1,7 @@
 //! The random actions of the fault phase: the operator's commands, and faults such as wiped, lost or cloned disks.
 
 use millrace_metadata::membership::{FEATURE_LEVEL, Feature, MembershipCommand, OperationKind};
-use millrace_metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
+use millrace_metadata::{CONSUMER_OFFSETS, Command, Image, TRANSACTION_STATE};
 use millrace_types::BrokerId;
 
 use crate::broker::{Entry, Happening};
@@ -113,6 +113,7 @@ impl World {
             Action::Clone => self.start_clone(),
             Action::Usurp => self.start_usurper(&image),
             Action::Isolate => self.isolate(),
+            Action::Abandon => self.abandon(&image),
             Action::Readdress => self.readdress(&image),
             _ => self.command(action, &image),
         }
@@ -187,6 +188,21 @@ impl World {
                 |from, to| group.contains(&from) != group.contains(&to),
                 |rng| rng.between(6_000_000, 12_000_000),
             );
+        }
+    }
+
+    /// Cuts a broker off and decommissions it, if two others stay.
+    fn abandon(&mut self, image: &Image) {
+        let at = self.any_machine();
+        let broker = self.brokers[at].broker;
+        let others = self.members_where(|machine| {
+            machine.broker != broker && machine.process.as_deref().is_some_and(|one| one.is_listening())
+        });
+        let is_due = self.wires.are_open() && image.staying_brokers().count() >= 3;
+        if let Some(other) = self.draw(&others).filter(|_| is_due) {
+            self.block(|from, to| from == at || to == at, |rng| rng.between(1_000_000, 4_000_000));
+            let kind = OperationKind::Decommission { broker, reduce_replicas: true };
+            self.submit_at(other, Command::Membership(MembershipCommand::Begin { kind, bytes_per_second: None }));
         }
     }
 

@@ -3,6 +3,7 @@
 use millrace_cluster::{Liveness, Progress};
 use millrace_metadata::membership::{Ended, Feature, OperationKind};
 use millrace_metadata::{Command, ConfigOperation, ConfigResource, Image, ResourceChange, SetConfigs, Topic};
+use millrace_raft::ReplicaKey;
 use millrace_types::{Offset, TopicPartition};
 
 use crate::ghost::{Ghost, Mirror};
@@ -101,6 +102,18 @@ impl World {
         let surplus = ends.len().saturating_sub(assignment.target_replicas().len());
         let copies = in_sync::copies(&ends, high_watermark).saturating_sub(surplus);
         self.operator.found.insert(partition, Found { epoch, high_watermark, copies });
+    }
+
+    /// The replicas that have lost their vote early, in a move to the broker of the partition's witness.
+    pub(in crate::world) fn early_leavers(&self, partition: TopicPartition) -> Vec<ReplicaKey> {
+        let topic = self.newest.as_deref().and_then(|image| image.topic_by_id(partition.topic));
+        let assignment = topic.and_then(|topic| topic.assignment(partition.partition));
+        let members = self.ghosts.get(&partition).and_then(|ghost| ghost.newest.as_ref());
+        let Some((assignment, members)) = assignment.zip(members) else { return Vec::new() };
+        let is_short = assignment.witness.is_some_and(|id| assignment.has_replica(id))
+            && members.data_voters().count() < assignment.replicas.len().min(assignment.target_replicas().len());
+        let has_left = |key: &ReplicaKey| assignment.replicas.contains(&key.broker) && !members.is_data_voter(*key);
+        self.members().filter_map(|machine| machine.key).filter(|key| is_short && has_left(key)).collect()
     }
 
     /// For each data voter of the newest configuration, the offset up to which it has acknowledged the leader's log.
