@@ -178,7 +178,14 @@ impl Inner {
         if kept.is_empty() {
             return Ok(());
         }
-        self.create(ReusedFile::len_for(kept.len()), spare)?.commit(&kept)
+        self.keep(&kept, spare).map(drop)
+    }
+
+    /// Durably writes encoded `entries` to a file of their own.
+    pub(super) fn keep(&self, entries: &[u8], spare: &mut SpareFile) -> Result<FileRef, DiskError> {
+        let mut own = self.create(ReusedFile::len_for(entries.len()), spare)?;
+        own.commit(entries)?;
+        Ok(own.file().clone())
     }
 
     /// Removes a file of the journal, durably.

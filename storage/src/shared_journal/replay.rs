@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::checkpoint::{SpareFile, flush_segments};
 use super::entry::Entry;
-use super::unfinished::Unfinished;
+use super::unfinished::{Unfinished, Unopened};
 use super::{Inner, JOURNAL_DIR, JournalContext, SharedJournal, SharedJournalOptions};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, Soundness, read_reused};
@@ -78,6 +78,7 @@ impl Inner {
     fn replay(&self, path: &Path, is_in_log: IsInLog<'_>, replayed: &mut Replayed) -> Result<(), JournalError> {
         let (file, mut opened, mut failed) = (self.disk.open(path, 0)?, Opened::new(), BTreeMap::new());
         let mut rest = Unfinished::new(Arc::clone(&file));
+        let mut unopened = Unopened::default();
         read_reused(&file, |position, record, soundness| {
             if soundness == Soundness::Corrupt {
                 tracing::error!(file = %path.display(), position, "a record of the shared journal is corrupt; its intact batches are replayed");
@@ -92,12 +93,16 @@ impl Inner {
                 match self.write(entry, is_intact, &mut opened) {
                     Ok(bytes) => replayed.bytes += bytes,
                     Err(error) if error.is_full() || error.is_shortage() => rest.postpone(entry, is_intact),
+                    Err(error) if is_intact && !opened.contains_key(&(entry.partition, entry.base)) => {
+                        unopened.add(entry, error);
+                    }
                     Err(error) => drop(failed.entry(entry.partition).or_insert(error)),
                 }
             }
         })?;
         self.held.lock().failed.extend(failed);
         self.flush_replayed(opened);
+        self.wait_apart(unopened);
         Ok(self.finish_or_wait(rest)?)
     }
 

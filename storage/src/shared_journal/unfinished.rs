@@ -1,9 +1,9 @@
-//! A replay that has found no space, not even in the reserve (rule H7), or no file descriptor (R28).
+//! A replay that has found no space, not even in the reserve (rule H7), or that cannot open a segment (R28).
 //!
 //! The broker starts all the same, so that a topic can be deleted. The journal's file stays, and the next start would
 //! replay all of it. So each log with entries in it stays closed until the replay is finished (rule F3).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use millrace_mutation::mutation;
@@ -36,7 +36,36 @@ impl Unfinished {
     }
 }
 
+/// The entries of one file whose segments cannot be opened, as without a permission.
+#[derive(Debug, Default)]
+pub(super) struct Unopened {
+    errors: BTreeMap<TopicPartition, DiskError>,
+    encoded: Vec<u8>,
+}
+
+impl Unopened {
+    pub(super) fn add(&mut self, entry: Entry<'_>, error: DiskError) {
+        self.errors.entry(entry.partition).or_insert(error);
+        entry.encode(&mut self.encoded);
+    }
+}
+
 impl Inner {
+    /// Lets these entries wait in a file of their own, so that the other logs can open. Without that file, their logs
+    /// fail until the next start.
+    pub(super) fn wait_apart(&self, Unopened { errors, encoded }: Unopened) {
+        if errors.is_empty() {
+            return;
+        }
+        let kept = self.keep(&encoded, &mut self.spare.lock());
+        if let Ok(file) = kept {
+            let rest = Unfinished { file, logs: errors.into_keys().collect(), entries: vec![(encoded, true)] };
+            self.unfinished.lock().push(rest);
+        } else {
+            self.held.lock().failed.extend(errors);
+        }
+    }
+
     /// Finishes the replay of a file, or keeps it for [`Inner::resume_replay`] if it lacks space or descriptors.
     pub(super) fn finish_or_wait(&self, rest: Unfinished) -> Result<(), DiskError> {
         match self.finish_replay(&rest) {

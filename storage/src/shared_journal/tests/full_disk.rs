@@ -52,6 +52,23 @@ fn without_descriptors_the_logs_wait_too() {
 }
 
 #[test]
+fn a_segment_that_cannot_be_opened_delays_only_its_log_and_needs_no_restart() {
+    let (guarded, expected) = lost_growth();
+    let fault = Fault::new(Operation::Open, 1).on(&segment(0).to_string_lossy());
+    (0..100).for_each(|_| guarded.sim.inject(fault.clone()));
+    let (journal, replayed) = SharedJournal::open(&(Arc::new(guarded.sim.clone()) as _), OPTIONS, 100).unwrap();
+    let rig = Rig { disk: guarded.sim, journal, replayed, logs: Vec::new() };
+    assert!(crate::Failure::new(crate::Activity::Opening, rig.open(0).unwrap_err()).is_passing());
+    assert_eq!(batches(&rig.open(1).unwrap()), expected[1]);
+    rig.disk.withdraw(Operation::Open);
+    let restarted = Rig::start(rig.disk.crash(CrashKind::Power)).unwrap();
+    for one in [rig, restarted] {
+        assert_eq!(batches(&one.open(0).unwrap()), expected[0]);
+        assert!(one.files().is_empty() && one.journal.failed().is_empty());
+    }
+}
+
+#[test]
 fn a_log_that_opens_before_its_replay_is_noticed() {
     let scenario = without_any_space_the_start_goes_on_and_the_logs_wait;
     assert_noticed("a_log_that_opens_before_its_replay_is_noticed", &[(Mutation::OpenBeforeReplay, scenario)]);
