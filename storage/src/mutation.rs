@@ -148,6 +148,10 @@ pub enum Mutation {
     SwapNotFlushed,
     /// Segments are replaced without the note that lets recovery finish the swap (compaction K11).
     NoSwapNote,
+    /// A swap removes old files before the names of the new segments are durable.
+    SwapInAnyOrder,
+    /// A log that has lost its producer snapshots appends their retries (rule B6).
+    AppendWithoutProducers,
     /// New segments replace old ones although the log was truncated in the meantime (compaction K11).
     SwapTooLate,
     /// New segments may take the disk space that appends need (compaction K12).

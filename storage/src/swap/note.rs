@@ -75,6 +75,9 @@ impl Note {
                     Err(error) if !error.is_not_found() => return Err(error),
                     _ => {}
                 }
+                if kind == FileKind::Log {
+                    sync_renamed(home)?;
+                }
             }
         }
         let is_obsolete = |offset| self.offsets.contains(&offset) && self.bases.binary_search(&offset).is_err();
@@ -103,6 +106,13 @@ impl Note {
         let (id, (start, end)) = from.get("head").ok()?;
         Some(Self { id, offsets: start..end, bases: std::iter::from_fn(|| from.get("base").ok()).collect() })
     }
+}
+
+/// Makes the name of a new segment durable before the next change. Otherwise a power loss could keep only later changes,
+/// and without the note nothing would show that the swap was committed.
+#[mutation(SwapInAnyOrder => Ok(()))]
+fn sync_renamed(home: &SegmentDirectory) -> Result<(), DiskError> {
+    home.disk.sync_dir(&home.dir)
 }
 
 /// Finishes the swap that a crash has interrupted in `home`, if there is one. Returns whether there was.

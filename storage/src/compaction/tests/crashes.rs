@@ -5,6 +5,7 @@ use millrace_types::TransactionOutcome::Abort;
 use super::rig::{By, DELAY, Rig};
 use crate::disk::{CrashKind, Disk, Fault, Operation};
 use crate::mutation::{Mutation, assert_noticed};
+use crate::wal::{HardState, Record};
 
 const COMPACTED: &str = "c=1|-|header|b=2|marker|a=3|e=1";
 
@@ -96,13 +97,33 @@ fn a_swap_loses_nothing_at_any_point_although_its_note_is_lost() {
         let before = rig.shape();
         rig.disk.set_power_off_after(Some(changes));
         rig.pass();
-        rig.disk = rig.disk.crash(CrashKind::Process);
-        if rig.disk.remove_file(&note).is_ok() {
-            check_recovered(rig.crashed(CrashKind::Process), &before);
-            lost += 1;
+        let interrupted = rig.disk.clone();
+        for kind in [CrashKind::Process].into_iter().chain([CrashKind::Power; 12]) {
+            rig.disk = interrupted.crash(kind);
+            if rig.disk.remove_file(&note).is_ok() {
+                check_recovered(rig.crashed(CrashKind::Process), &before);
+                lost += 1;
+            }
         }
     }
-    assert!(lost > 3, "{lost}");
+    assert!(lost > 30, "{lost}");
+}
+
+#[test]
+fn a_reopening_finishes_a_swap_whose_note_is_lost() {
+    let mut rig = prepared(1);
+    rig.disk.inject(Fault::new(Operation::Rename, 1).on(".index"));
+    rig.pass();
+    rig.disk.remove_file(&std::path::Path::new(super::rig::DIR).join("exchange")).unwrap();
+    let (mut stored, tp) = (HardState::default(), rig.log.partition());
+    stored.apply(&Record::Vote { tp, epoch: 1, voted_for: None });
+    stored.apply(&Record::Epoch { tp, epoch: 1, start: 0 });
+    stored.apply(&Record::Compacted { tp, state: rig.known.compacted });
+    let now = rig.now();
+    let done = rig.log.reopen_job(&stored, now).run();
+    let recovery = rig.log.finish_reopening(done, now).unwrap();
+    assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");
+    assert_eq!(rig.shape(), COMPACTED);
 }
 
 #[test]
@@ -181,7 +202,8 @@ fn every_broken_rule_of_a_swap_is_noticed() {
         "every_broken_rule_of_a_swap_is_noticed",
         &[
             (Mutation::SwapNotFlushed, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
-            (Mutation::NoSwapNote, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
+            (Mutation::NoSwapNote, a_crash_during_the_recovery_of_a_swap_loses_nothing),
+            (Mutation::SwapInAnyOrder, a_swap_loses_nothing_at_any_point_although_its_note_is_lost),
             (Mutation::SwapTooLate, a_swap_that_a_truncation_has_overtaken_is_thrown_away),
             (Mutation::SwapTakesAllSpace, without_space_for_one_segment_the_others_are_compacted_and_tombstones_wait),
         ],
