@@ -59,6 +59,9 @@ pub enum AppendError {
     /// The batch follows an unacknowledged one, and the log has no batch of its producer.
     #[error("an earlier batch of producer {0} is not in the partition; send both again")]
     Overtaking(ProducerId),
+    /// The log has lost its producers, and the batch may repeat an uploaded one.
+    #[error("the partition has lost the state of producer {0}, and may have this batch already")]
+    LostProducer(ProducerId),
     /// The batch would begin a transaction, but the partition has reached its limit of open ones.
     #[error("the partition has {0} open transactions already")]
     TooManyTransactions(usize),
@@ -129,6 +132,8 @@ impl AppendError {
             Self::InvalidTransactionState(_) => ErrorCode::InvalidTxnState,
             // The producer has done nothing wrong, and its abort also ends the earlier transaction.
             Self::EarlierTransactionOpen(_) => ErrorCode::TransactionAbortable,
+            // After an error about the sequence or the producer id, clients send the batch again in a new epoch.
+            Self::LostProducer(_) => ErrorCode::UnknownServerError,
             // Every client retries this code, and knows that nothing was appended.
             Self::Unverified(_) | Self::Overtaking(_) | Self::TooManyTransactions(_) | Self::TooManyProducers(_) => {
                 ErrorCode::NotEnoughReplicas

@@ -185,7 +185,7 @@ fn an_uploaded_log_without_a_segment_and_without_notes_is_not_corrupt() {
         until("the segment is removed", || (!segment.exists()).then_some(()));
     });
     fs::remove_dir_all(root.path().join("qstate")).expect("removed");
-    fs::remove_file(segment.with_file_name("committed")).expect("removed");
+    fs::remove_file(segment.with_file_name("starts")).expect("removed");
     repair(root.path());
     let broker = Broker::start(root.path(), &[]);
     let read = Shell(broker.address.to_string()).run("consume orders --from-beginning --exit-at-end", 0);

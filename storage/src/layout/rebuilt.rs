@@ -261,3 +261,29 @@ fn compaction(known: &HardState, found: &Segments) -> Option<CompactionState> {
         (old.cleaned.min(found.end), old.compared.max(upto), old.purged.max(found.thinned));
     Some(CompactionState { cleaned, compared, purged, horizon: old.horizon, copied: None }).filter(|new| *new != none)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Log;
+    use crate::disk::{FaultPlan, SimDisk};
+    use crate::log::tests::{WALL, config, now, valid};
+
+    #[test]
+    fn a_corrupt_segment_keeps_the_epochs_of_its_index_file() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
+        let tp = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 0);
+        let dir = partition_dir(tp);
+        let (mut log, _) = Log::open(&disk, &dir, tp, config(), &RecoveryInput::default(), now(0)).unwrap();
+        log.append(valid(100, WALL), 1, now(0)).unwrap();
+        log.seal(now(0));
+        log.append(valid(100, WALL), 2, now(0)).unwrap();
+        while let Some(job) = log.prepare() {
+            log.prepared(job.run());
+        }
+        open(&*disk, &dir, 0).unwrap().zero(0..100).unwrap();
+        for may_be_compacted in [false, true] {
+            assert_eq!(Segments::read(&disk, tp, may_be_compacted).unwrap().unwrap().epochs, [(1, 0), (2, 1)]);
+        }
+    }
+}

@@ -80,6 +80,9 @@ impl Log {
 
     /// Appends a batch whose sequence the log cannot check.
     fn append_first(&mut self, batches: ValidBatches, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
+        if self.may_be_lost_retry(batches.header(), now.instant) {
+            return Err(AppendError::LostProducer(batches.header().producer_id));
+        }
         if batches.is_pipelined() {
             return Err(AppendError::Overtaking(batches.header().producer_id));
         }

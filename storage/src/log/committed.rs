@@ -1,6 +1,6 @@
 //! Remembers across a restart how far the log was known to be committed (rule R23), and where it began (W10).
 //!
-//! `committed` is overwritten in the page cache and hardly ever flushed. So it is exact after a crash of the process,
+//! Each note is overwritten in the page cache and hardly ever flushed. So it is exact after a crash of the process,
 //! and at most as old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
 
 use millrace_mutation::mutation;
@@ -9,9 +9,8 @@ use millrace_types::Offset;
 use super::Log;
 use crate::disk::{DiskError, FileRef};
 use crate::segment::offset_notes::{IDLE_NOTE, NOTE_LEN, NotedStart, decode, encode};
-use crate::segment::{COMMITTED, read_whole};
+use crate::segment::{COMMITTED, STARTS, read_whole};
 
-const LEN: u64 = 3 * NOTE_LEN as u64;
 /// A disk is nearly full if less than one part in so many is free.
 const NEARLY_FULL: u64 = 10;
 
@@ -22,7 +21,7 @@ pub(super) struct Committed {
     /// The high watermark with which the log was opened, if it was taken from the file.
     restored: Offset,
     start: Option<NotedStart>,
-    /// Whether the file lacks `start`, because its write has failed.
+    /// Whether the file `starts` lacks `start`, because its write has failed.
     pub(super) lacks_start: bool,
     /// Whether the disk may have a deletion that a forced recovery has taken back. Only that is worth a flush.
     is_too_high: bool,
@@ -60,7 +59,11 @@ impl Log {
         }
         self.committed.upto = upto;
         let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
-        self.write_notes(0, &encode(upto, epoch));
+        let file = self.committed.file.take().map_or_else(|| self.open_notes(COMMITTED, NOTE_LEN as u64), Ok);
+        if let Err(error) = file.and_then(|file| self.committed.file.insert(file).write_at(0, &[&encode(upto, epoch)]))
+        {
+            tracing::debug!(partition = %self.partition, %error, "cannot note the committed offset");
+        }
     }
 
     /// Notes where the log begins, if that has changed. Without the write-ahead log, only this tells a deleted segment
@@ -83,42 +86,38 @@ impl Log {
     pub fn note_forgotten_producers(&mut self, idle_below: Offset) {
         let Some(offset) = self.producers.pass_forgotten(idle_below) else { return };
         let epoch = self.published.epochs.read().epoch_at(offset - 1).unwrap_or(0);
-        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok);
-        if file.is_ok_and(|file| self.committed.file.insert(file).allocate((IDLE_NOTE + NOTE_LEN) as u64).is_ok()) {
-            self.write_notes(IDLE_NOTE as u64, &encode(offset, epoch));
-        }
+        self.write_to_starts(IDLE_NOTE, &encode(offset, epoch));
     }
 
     /// Writes the notes of the start, unless the file has them.
     pub(super) fn write_start(&mut self) {
         if let Some(start) = self.committed.start.filter(|_| self.committed.lacks_start) {
-            let is_written = self.write_notes(NOTE_LEN as u64, &start.encode());
-            let Committed { file, lacks_start, is_too_high, .. } = &mut self.committed;
-            *is_too_high = *is_too_high && !(is_written && file.as_ref().is_some_and(|file| file.flush().is_ok()));
-            *lacks_start = !is_written || *is_too_high;
+            let written = self.write_to_starts(0, &start.encode());
+            let Committed { lacks_start, is_too_high, .. } = &mut self.committed;
+            *is_too_high = *is_too_high && written.as_ref().is_none_or(|file| file.flush().is_err());
+            *lacks_start = written.is_none() || *is_too_high;
         }
     }
 
-    /// Returns whether the write has succeeded.
-    fn write_notes(&mut self, position: u64, notes: &[u8]) -> bool {
-        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok);
-        let written = file.and_then(|file| self.committed.file.insert(file).write_at(position, &[notes]));
-        written
+    /// Returns the file if the write has succeeded. These notes change too rarely to keep a descriptor for them.
+    pub(super) fn write_to_starts(&self, position: usize, notes: &[u8]) -> Option<FileRef> {
+        self.open_notes(STARTS, (position + notes.len()) as u64)
+            .and_then(|file| file.write_at(position as u64, &[notes]).map(|()| file))
             .inspect_err(|error| tracing::debug!(partition = %self.partition, %error, "cannot note an offset"))
-            .is_ok()
+            .ok()
     }
 
-    fn open_committed(&self) -> Result<FileRef, DiskError> {
-        let path = self.home.dir.join(COMMITTED);
+    fn open_notes(&self, name: &str, len: u64) -> Result<FileRef, DiskError> {
+        let path = self.home.dir.join(name);
         let file = match self.home.disk.open(&path, 0) {
             Err(error) if error.is_not_found() => {
                 // The copy of an emptied log has no folder yet.
                 self.home.disk.create_dir(&self.home.dir)?;
-                self.home.disk.create(&path, LEN, LEN)?
+                self.home.disk.create(&path, len, len)?
             }
             file => file?,
         };
-        file.allocate(LEN)?;
+        file.allocate(len)?;
         file.allow_closing();
         Ok(file)
     }
@@ -127,7 +126,7 @@ impl Log {
     #[mutation(ForgetCommitted)]
     pub(super) fn restore_committed(&mut self) {
         let bytes = read_whole(&self.home.disk, &self.home.dir.join(COMMITTED)).unwrap_or_default();
-        self.committed.start = NotedStart::of_file(&bytes);
+        self.committed.start = NotedStart::read(&self.home.disk, &self.home.dir);
         let Some((upto, epoch)) = decode(&bytes) else { return };
         let kept = upto.min(self.log_end());
         let Some(found) = self.published.epochs.read().epoch_at(kept.saturating_sub(1)) else { return };

@@ -14,6 +14,7 @@ mod export;
 mod flush;
 mod full_disk;
 mod integrity;
+mod lost_producers;
 mod open;
 mod prepare;
 mod removal;

@@ -47,6 +47,7 @@ impl Log {
         let opened = open(&home, partition, &config, known, Checksums::Doubtful, now)?;
         let (log, recovery) = Self::of(home, config, PublishedLog::empty(), opened, known, now)?;
         if known.tier.local_start > 0 {
+            log.notice_lost_producers(known.tier, now);
             log.ahead.snapshot_turn().copy(&log.home, Some(known.local_start()));
         }
         Ok((log, recovery))
@@ -65,6 +66,7 @@ impl Log {
             opened.segments.iter().for_each(|segment| SegmentLock::take_back(segment));
         }
         let (log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
+        log.notice_lost_producers(known.tier, now);
         // The recovery may have finished a swap, so earlier reads no longer fit to later ones.
         *self = Self { removals: (self.removals | 1) + 1, clock_doubt: self.clock_doubt, ..log };
         Ok(recovery)

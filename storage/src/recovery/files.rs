@@ -9,7 +9,9 @@ use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
 use crate::segment::offset_notes::IDLE_NOTE;
-use crate::segment::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, SegmentDirectory, file_name, parse_file_name};
+use crate::segment::{
+    COMMITTED, FileKind, SPARE, START_SNAPSHOT, STARTS, SegmentDirectory, file_name, parse_file_name,
+};
 use crate::swap::is_staged;
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
@@ -20,7 +22,7 @@ pub(crate) struct Files {
     pub(crate) lens: BTreeMap<Offset, u64>,
     pub(super) indexes: BTreeSet<Offset>,
     pub(super) snapshots: BTreeSet<Offset>,
-    /// Whether `committed` is long enough for a note about idle producers.
+    /// Whether `starts` is long enough for a note about idle producers.
     pub(super) has_idle_note: bool,
 }
 
@@ -42,8 +44,8 @@ impl Files {
                 Some((offset, FileKind::Index)) => drop(files.indexes.insert(offset)),
                 Some((offset, FileKind::Snapshot)) => drop(files.snapshots.insert(offset)),
                 None if is_temporary(&entry.name) => home.disk.remove_if_there(&home.dir.join(&entry.name))?,
-                None if entry.name == COMMITTED => files.has_idle_note = entry.len > IDLE_NOTE as u64,
-                None if entry.name == START_SNAPSHOT => {}
+                None if entry.name == STARTS => files.has_idle_note = entry.len > IDLE_NOTE as u64,
+                None if entry.name == COMMITTED || entry.name == START_SNAPSHOT => {}
                 None => {
                     tracing::warn!(dir = %home.dir.display(), name = entry.name, "unknown file in a partition's directory");
                 }

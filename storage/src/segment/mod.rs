@@ -31,7 +31,7 @@ use crate::write_behind::BufferedFile;
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
 pub(crate) use home::SegmentDirectory;
-pub(crate) use names::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, file_name, parse_file_name};
+pub(crate) use names::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, STARTS, file_name, parse_file_name};
 pub use open::OpenSegments;
 pub(crate) use read::{Range as ReadRange, ReadResult};
 pub use search::search_batches;

@@ -1,8 +1,9 @@
-//! The notes in the file `committed`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
+//! The notes in the files `committed` and `starts`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
 //!
-//! The first is the committed offset, with the epoch of the record before it. The second is the local start, with the
-//! latest epoch if the log has no local record, or else 0. The third is the log start offset, with epoch 0.
-//! A fourth exists once idle producers were forgotten: the offset after their records, with the epoch before it.
+//! `committed` has the committed offset, with the epoch of the record before it. `starts` has the local start, with the
+//! latest epoch if the log has no local record, or else 0. Its second note is the log start offset, with epoch 0.
+//! A third exists once idle producers were forgotten: the offset after their records, with the epoch before it.
+//! A fourth has the time at which the log was opened without its producer snapshots, with epoch 0.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,20 +11,22 @@ use std::sync::Arc;
 use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset};
 
-use super::names::COMMITTED;
+use super::names::STARTS;
 use super::read_whole;
 use crate::disk::Disk;
 
 pub(crate) const NOTE_LEN: usize = 16;
-/// The position of the fourth note.
-pub(crate) const IDLE_NOTE: usize = 3 * NOTE_LEN;
+/// The position of the third note of `starts`.
+pub(crate) const IDLE_NOTE: usize = 2 * NOTE_LEN;
+/// The position of the fourth.
+pub(crate) const LOSS_NOTE: usize = 3 * NOTE_LEN;
 
-/// Reads the fourth note.
+/// Reads the third note of `starts`.
 pub(crate) fn read_idle_note(disk: &Arc<dyn Disk>, dir: &Path) -> Option<(Offset, LeaderEpoch)> {
-    decode(read_whole(disk, &dir.join(COMMITTED)).ok()?.get(IDLE_NOTE..)?)
+    decode(read_whole(disk, &dir.join(STARTS)).ok()?.get(IDLE_NOTE..)?)
 }
 
-/// The second and the third note.
+/// The first two notes of `starts`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NotedStart {
     pub(crate) local_start: Offset,
@@ -33,12 +36,9 @@ pub(crate) struct NotedStart {
 
 impl NotedStart {
     pub(crate) fn read(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Self> {
-        Self::of_file(&read_whole(disk, &dir.join(COMMITTED)).ok()?)
-    }
-
-    pub(crate) fn of_file(bytes: &[u8]) -> Option<Self> {
-        let (local_start, epoch) = decode(bytes.get(NOTE_LEN..)?)?;
-        let log_start = bytes.get(2 * NOTE_LEN..).and_then(decode).map_or(0, |(offset, _)| offset);
+        let bytes = read_whole(disk, &dir.join(STARTS)).ok()?;
+        let (local_start, epoch) = decode(&bytes)?;
+        let log_start = bytes.get(NOTE_LEN..).and_then(decode).map_or(0, |(offset, _)| offset);
         Some(Self { local_start, epoch, log_start })
     }
 

@@ -1,11 +1,11 @@
 //! The state of a log that its owner publishes and its readers read.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use millrace_types::{Offset, Tiered};
+use millrace_types::{Instant, Offset, Tiered, Timestamp};
 use parking_lot::RwLock;
 
 use super::unstable::UnstableTransactions;
@@ -49,6 +49,8 @@ pub(crate) struct PublishedLog {
     max_message_bytes: AtomicUsize,
     /// See [`super::LogView::set_short_of_segments`].
     pub(crate) is_short_of_segments: AtomicBool,
+    /// When the producers were lost, and [`crate::Log::lost_producers_until`].
+    pub(crate) lost_producers: OnceLock<(Timestamp, Instant)>,
 }
 
 impl PublishedLog {
@@ -72,6 +74,7 @@ impl PublishedLog {
             size: AtomicU64::new(0),
             max_message_bytes: AtomicUsize::new(usize::MAX),
             is_short_of_segments: AtomicBool::new(false),
+            lost_producers: OnceLock::new(),
         })
     }
 

@@ -36,7 +36,7 @@ const fn active(name: &'static str, topic: &'static str, state: State) -> Kind {
 
 const OTHER_ID: &str = r#""format_version": 1, "directory_id": "00000000-0000-0000-0000-000000000007""#;
 
-pub(super) const KINDS: [Kind; 28] = [
+pub(super) const KINDS: [Kind; 29] = [
     kind("metadata journal", "metadata/metadata-#.journal", State::Stopped),
     kind("write-ahead log", "qstate/qstate-#.journal", State::Stopped),
     kind("shared journal", "journal/#.journal", State::Killed),
@@ -49,6 +49,7 @@ pub(super) const KINDS: [Kind; 28] = [
     kind("producer snapshot", "topics/#/#.snapshot", State::Stopped),
     kind("start snapshot", "topics/#/start-snapshot", State::Planted(copy_snapshot)),
     kind("high watermark", "topics/#/committed", State::Stopped),
+    kind("starts", "topics/#/starts", State::Planted(note_starts)),
     kind("swap note", "topics/#/exchange", State::Planted(begin_swap)),
     kind(
         "next segment",
@@ -107,6 +108,11 @@ fn begin_swap(files: &mut Files, log: &Path) {
     }
     let note = [&b"MRX1"[..], &[1, 0, end, 0].map(i64::to_be_bytes).concat()].concat();
     files.add(log.join("exchange"), &[&note[..], &crc32c(&note).to_be_bytes()].concat());
+}
+
+fn note_starts(files: &mut Files, log: &Path) {
+    let note = [&[0; 12][..], &crc32c(&[0; 12]).to_le_bytes()].concat();
+    files.add(log.join("starts"), &note.repeat(2));
 }
 
 fn copy_snapshot(files: &mut Files, log: &Path) {

@@ -172,3 +172,17 @@ fn the_note_of_the_log_start_is_flushed_only_when_it_falls() {
     });
     assert_eq!(flushes, [0, 0, 1, 0]);
 }
+
+#[test]
+fn the_file_committed_keeps_the_only_length_that_release_0_1_3_reads() {
+    let disk = sim();
+    let mut log = open_log(&disk, config());
+    for _ in 0..4 {
+        log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+    }
+    log.note_committed(4);
+    log.raise_start(3, now(0).instant);
+    log.note_start();
+    let lens = ["committed", "starts"].map(|name| disk.open(&Path::new(DIR).join(name), 0).expect("exists").len());
+    assert_eq!(lens, [16, 32]);
+}

@@ -1,0 +1,69 @@
+//! Guards a log that has uploaded records, but has lost all its producer snapshots. It would take a retry of such a
+//! record for a new one (rule B6).
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
+use millrace_types::{Instant, Now, Timestamp};
+
+use super::Log;
+use crate::producer_state::{list_snapshots, read_snapshot};
+use crate::segment::offset_notes::{LOSS_NOTE, decode, encode};
+use crate::segment::{STARTS, read_whole};
+use crate::wal::TierState;
+
+/// How long the lost producers may retry. A producer that is silent for this long counts as idle anyway.
+const RETRY_PERIOD_MS: u64 = 15 * 60 * 1_000;
+
+impl Log {
+    /// Until when producers that the log has lost may retry a batch.
+    #[must_use]
+    pub fn lost_producers_until(&self) -> Option<Instant> {
+        self.published.lost_producers.get().map(|(_, until)| *until)
+    }
+
+    /// Whether this batch of an unknown producer may be in the store already. One that was created after the loss is
+    /// not, so producers can go on. Nor does a first batch with a much older time count, since a producer that sets
+    /// such times could never begin.
+    #[mutation(AppendWithoutProducers => false)]
+    pub(super) fn may_be_lost_retry(&self, header: &BatchHeader, now: Instant) -> bool {
+        let Some(&(lost_at, until)) = self.published.lost_producers.get() else { return false };
+        let is_recent_first = header.base_sequence == 0 && lost_at.abs_diff(header.base_timestamp) < RETRY_PERIOD_MS;
+        now < until
+            && header.has_producer()
+            && header.base_timestamp < lost_at
+            && (header.base_sequence > 0 || is_recent_first)
+    }
+
+    /// Looks for the loss after a recovery. It is noted, because the next snapshot hides it from a later start.
+    pub(super) fn notice_lost_producers(&self, tier: TierState, now: Now) {
+        if tier.known_folder() == 0 || tier.local_start <= self.log_start() || !self.is_readable() {
+            return;
+        }
+        let mut lost_at = self.noted_loss().filter(|at| at.abs_diff(now.wall) < RETRY_PERIOD_MS);
+        if self.lacks_snapshots(tier) {
+            let is_noted =
+                self.write_to_starts(LOSS_NOTE, &encode(now.wall, 0)).is_some_and(|file| file.flush().is_ok());
+            tracing::error!(partition = %self.partition, is_noted, "all producer snapshots are lost; retried batches fail unless another replica leads");
+            lost_at = Some(now.wall);
+        }
+        if let Some(at) = lost_at {
+            let until = now.instant.after(Duration::from_millis(RETRY_PERIOD_MS));
+            self.published.lost_producers.get_or_init(|| (at, until));
+        }
+    }
+
+    fn noted_loss(&self) -> Option<Timestamp> {
+        let notes = read_whole(&self.home.disk, &self.home.dir.join(STARTS)).ok()?;
+        decode(notes.get(LOSS_NOTE..)?).map(|(at, _)| at)
+    }
+
+    fn lacks_snapshots(&self, tier: TierState) -> bool {
+        let is_intact = |offset| read_snapshot(&self.home, offset).is_some();
+        let local = self.segments().first().map_or(0, |first| first.base())..=self.log_end();
+        !is_intact(tier.local_start)
+            && list_snapshots(&self.home)
+                .is_ok_and(|all| !all.into_iter().any(|at| local.contains(&at) && is_intact(at)))
+    }
+}
