@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use millrace_node::tiers::{Uploads, read_failure};
 use millrace_tier::point::OPEN_TRANSACTION;
-use millrace_tier::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH};
+use millrace_tier::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, LOST_LOG};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{BrokerId, LeaderEpoch};
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,11 @@ const KIND: &str = "tiers";
 /// The advice for a problem with the store. Brokers and restore points report its `cause` as text.
 pub(crate) fn advice(cause: &str) -> &'static str {
     if cause.contains(EMPTY_LOG) {
-        "Stop the topic's clients, and run `millrace topic restore TOPIC --replace`. To give the records up, delete the topic."
+        "Stop the topic's clients, and run `millrace backup create` and then `millrace topic restore TOPIC --replace \
+         --before now --accept-loss`. To give the records up, delete the topic."
+    } else if cause.contains(LOST_LOG) {
+        "Run `millrace topic restore TOPIC --point POINT --as NAME` with a point from before the loss, before it \
+         expires. Once those points are gone, `millrace remote clean URL` deletes the records and ends this report."
     } else if cause.contains(HELD_BESIDE_ORIGINAL) {
         "Stop this copy. If it must replace its original, stop the original and restart the copy."
     } else if cause.contains(HELD_FOR_WATCH) {

@@ -11,7 +11,7 @@ use millrace_ask::RetryBudget;
 use millrace_metadata::config::{CONDITIONAL_APPEND_ENABLE, QUEUE_NAMES, derived};
 use millrace_metadata::tiering::{StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
-use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, pinned};
+use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, first_to_be_archived, pinned};
 use millrace_tier::{Failure, PartitionPath, StoreError};
 use millrace_types::{ErrorCode, Offset, Timestamp, generation_above, restore_epoch};
 
@@ -188,7 +188,11 @@ async fn verify(
         Err(RestoreError::Missing(path)) => Err(lacks(path)),
         Ok(SliceObjects { lost: Some(name), .. }) if !skips_lost => Err(lacks(place.data(name))),
         objects => {
-            let expired = objects?.entries.into_iter().take_while(|entry| (0..oldest).contains(&entry.max_timestamp));
+            let entries = objects?.entries;
+            for name in first_to_be_archived(&entries) {
+                host.get(place.data(name), Some(0..1)).await?;
+            }
+            let expired = entries.into_iter().take_while(|entry| (0..oldest).contains(&entry.max_timestamp));
             Ok(expired.last().map_or(0, |last| last.end - slice.offsets.start))
         }
     }

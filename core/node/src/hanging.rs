@@ -217,6 +217,16 @@ impl TransactionCheck {
         let (producer_id, first_offset) = (self.transaction.producer.id, self.transaction.first_offset);
         if let Some(outcome) = self.outcome {
             tracing::warn!(topic, partition, producer_id, first_offset, ?outcome, "restored a lost transaction marker");
+        } else if first_offset < self.view.log.tiered().offset {
+            tracing::error!(
+                topic,
+                partition,
+                producer_id,
+                first_offset,
+                "aborted a hanging transaction: its marker was lost, and no coordinator remembers its outcome. If its \
+                 producer had committed it, reads from the remote store may still return its uploaded records; see \
+                 `millrace remote check --checksums`"
+            );
         } else {
             tracing::error!(
                 topic,

@@ -351,6 +351,7 @@ impl Tiering {
             remote_bytes: if log.log_end() == 0 { Some(0) } else { manifest.map(Manifest::bytes) },
             objects: manifest.map_or(0, Manifest::objects),
             unexplained: uploader.map_or(0, Uploader::unexplained),
+            has_lost_log: uploader.and_then(Uploader::has_lost_log),
             waiting_bytes: waiting.map_or(0, |(bytes, _)| bytes),
             waiting_since: waiting.map(|(_, at)| Instant::from_micros(now.instant.as_micros().saturating_sub(ago(at)))),
             problem,

@@ -18,6 +18,8 @@ pub const HELD_BESIDE_ORIGINAL: &str =
     "another cluster with this id writes to the store, so this broker changes nothing there";
 /// The cause for a partition that has lost all its records.
 pub const EMPTY_LOG: &str = "the partition is empty, but the remote store has records of it";
+/// The cause for such a partition once it has new records.
+pub const LOST_LOG: &str = "the partition has begun again, and only the remote store has its earlier records";
 
 /// The result of reading the store's id. All replicas of a broker share it.
 #[derive(Debug)]
@@ -181,7 +183,7 @@ impl StoreHealth {
         self.may_pass_claims.load(Relaxed)
     }
 
-    /// Publishes or withdraws a partition with [`EMPTY_LOG`].
+    /// Publishes or withdraws a partition with [`EMPTY_LOG`] or [`LOST_LOG`].
     pub fn set_empty_log(&self, cause: Option<String>) {
         *self.empty_log.write() = cause;
     }

@@ -15,6 +15,9 @@ const PAGE: &[u8; 4] = b"MRTP";
 /// The most ranges of unexplained names. Beyond that, the oldest two become one.
 const MAX_UNEXPLAINED: usize = 16;
 
+/// Begins the unexplained range of a log that has lost all uploaded records. No leader has epoch 0, so no object has it.
+pub(crate) const ALL_LOST: Name = Name { epoch: 0, counter: 1 };
+
 /// An object with records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Entry {
@@ -201,6 +204,11 @@ impl Manifest {
     #[must_use]
     pub fn is_unexplained(&self, name: Name) -> bool {
         !name.is_claim() && self.unexplained.iter().any(|(first, last)| (*first..=*last).contains(&name))
+    }
+
+    /// Whether an unlisted object of this name is from before the loss of all uploaded records.
+    pub(crate) fn is_of_lost_log(&self, name: Name) -> bool {
+        self.unexplained.iter().any(|(first, last)| *first == ALL_LOST && name <= *last)
     }
 
     /// Whether a restore point needs the manifest `name`, or else the object `name`.

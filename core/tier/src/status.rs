@@ -12,6 +12,8 @@ pub struct TierStatus {
     pub objects: u64,
     /// The number of objects that the last sweep has left, since they may have records that the log lacks.
     pub unexplained: u64,
+    /// Whether some are from before the log lost all its uploaded records; `None` until this leader has swept.
+    pub has_lost_log: Option<bool>,
     /// The size of the sealed segments that wait for their upload.
     pub waiting_bytes: u64,
     /// Since when the oldest of them has waited under this leader.

@@ -77,6 +77,10 @@ impl Report {
             Discrepancy::Missing => ("missing", "records cannot be read without it".to_owned()),
             Discrepancy::Size(size, stated) => ("size", format!("it has {size} bytes instead of {stated}")),
             Discrepancy::Corrupt(error) => ("corrupt", error.to_string()),
+            Discrepancy::Outcome(producer, first) => {
+                let transaction = format!("the transaction of producer {producer} from offset {first}");
+                ("outcome", format!("it aborts {transaction}, which earlier objects show as committed"))
+            }
             Discrepancy::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
             Discrepancy::Unexplained => {
                 ("unexplained", "it may have records that the log lacks; `millrace remote clean` deletes it".to_owned())

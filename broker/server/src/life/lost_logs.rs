@@ -1,13 +1,14 @@
 //! Reports partitions that have begun empty although the store has their records, as after the loss of all replicas.
 //!
-//! A leader reads the store only once its log has records (rule B5). Until then only a restore point shows the loss.
+//! A leader reads the store only once its log has records (rule B5). Until then this task lists the objects.
+//! Afterwards the manifest remembers the loss (rule B7).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_replica::PartitionView;
-use millrace_tier::{Call, EMPTY_LOG, Lane, PartitionPath, Request, Response};
+use millrace_tier::{Call, EMPTY_LOG, LOST_LOG, Lane, PartitionPath, Request, Response};
 use millrace_types::TopicPartition;
 
 use crate::state::ServerState;
@@ -17,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Lists the folder of each empty partition that this broker leads, once and one at a time.
 pub(super) async fn run(shared: Arc<ServerState>) {
     let (directory, mut checked) = (&shared.node.directory, BTreeSet::<TopicPartition>::new());
-    let mut lost = BTreeMap::<TopicPartition, String>::new();
+    let mut lost = BTreeSet::<TopicPartition>::new();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let image = directory.image();
@@ -27,7 +28,12 @@ pub(super) async fn run(shared: Arc<ServerState>) {
         let empty = directory.partitions_where(leads_empty_log);
         checked = empty.iter().map(|view| view.partition).filter(|partition| checked.contains(partition)).collect();
         let has_folder = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.settings.tier.is_some());
-        lost.retain(|partition, _| checked.contains(partition) && has_folder(partition.topic));
+        let is_lost = |view: &PartitionView| {
+            let swept = view.tier_status().and_then(|status| status.has_lost_log);
+            swept.unwrap_or_else(|| view.leader_epoch().is_some() && lost.contains(&view.partition))
+        };
+        let known = directory.partitions_where(is_lost);
+        lost = known.iter().map(|view| view.partition).filter(|partition| has_folder(partition.topic)).collect();
         for view in empty {
             // A mirror copies its records again from its source.
             let Some(topic) = image.topic_by_id(view.partition.topic).filter(|it| !it.is_mirror()) else { continue };
@@ -43,7 +49,7 @@ pub(super) async fn run(shared: Arc<ServerState>) {
             if !objects.is_empty() && leads_empty_log(&view) {
                 // A takeover at a point leaves the later objects behind on purpose.
                 if !tier.is_restored {
-                    lost.insert(view.partition, format!("partition {partition} of {}: {EMPTY_LOG}", topic.name));
+                    lost.insert(view.partition);
                 }
                 tracing::error!(
                     topic = &*topic.name,
@@ -52,7 +58,11 @@ pub(super) async fn run(shared: Arc<ServerState>) {
                 );
             }
         }
-        directory.store().set_empty_log(lost.values().next().cloned());
+        directory.store().set_empty_log(lost.iter().find_map(|at| {
+            let topic = image.topic_by_id(at.topic).filter(|it| !it.is_mirror())?;
+            let cause = if checked.contains(at) { EMPTY_LOG } else { LOST_LOG };
+            Some(format!("partition {} of {}: {cause}", at.partition, topic.name))
+        }));
     }
 }
 

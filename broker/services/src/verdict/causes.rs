@@ -315,7 +315,7 @@ fn link() -> CauseText {
 }
 
 fn backup(why: &str) -> CauseText {
-    let is_lost = why.contains(millrace_tier::EMPTY_LOG);
+    let is_lost = why.contains(millrace_tier::EMPTY_LOG) || why.contains(millrace_tier::LOST_LOG);
     let summary = if is_lost { "A partition has lost its records" } else { "The backup in the store is out of date" };
     store("backup-stalled", None, summary, why)
 }

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_storage::is_snapshot;
+use millrace_storage::{AbortedTransaction, is_snapshot};
+use millrace_types::{Offset, ProducerId};
 
 use super::archive::{Archive, RestoreError, Survey};
 use super::seed::chunk;
@@ -22,6 +23,8 @@ pub enum Discrepancy {
     Size(u64, u64),
     /// The object has other bytes than were uploaded.
     Corrupt(FormatError),
+    /// The object aborts this producer's transaction from this offset, which the object before shows as committed.
+    Outcome(ProducerId, Offset),
     /// The manifest does not list the object, and the next sweep deletes it.
     Orphan,
     /// The manifest does not list the object, which may have records that the log lacks. Only a command deletes it.
@@ -58,7 +61,7 @@ impl Audit {
 }
 
 impl Archive<'_> {
-    /// Checks a partition. With `checksums` it also downloads all objects.
+    /// Checks a partition. It reads one byte of each object, or with `checksums` all.
     ///
     /// # Errors
     /// The store fails.
@@ -68,7 +71,10 @@ impl Archive<'_> {
         (audit.objects, audit.bytes) = (survey.manifest.objects(), survey.manifest.bytes());
         let sizes: BTreeMap<_, _> =
             self.list(partition_path.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
+        let mut last_footer: Option<Footer> = None;
         for entry in &survey.entries {
+            // Compaction removes aborted transactions from the lists.
+            let before = last_footer.take().filter(|_| entry.base > survey.manifest.compared);
             let (path, stated) = (partition_path.data(entry.name), entry.snapshot().end);
             match sizes.get(&path) {
                 None => drop(audit.flaws.insert(path, Discrepancy::Missing)),
@@ -76,11 +82,16 @@ impl Archive<'_> {
                 Some(&size) if size < stated || (size > stated && entry.snapshot_len > 0) => {
                     audit.flaws.insert(path, Discrepancy::Size(size, stated));
                 }
-                Some(_) if checksums => drop(audit.note(self.verify(&path, entry, true))?),
-                Some(_) => {}
+                Some(_) if checksums => {
+                    last_footer = audit.note(self.verify(&path, entry, true))?;
+                    let flaw = before
+                        .zip(last_footer.as_ref())
+                        .and_then(|(before, own)| changed_outcome(&before, own, entry.base));
+                    audit.flaws.extend(flaw.map(|flaw| (path, flaw)));
+                }
+                Some(_) => drop(audit.note(self.touch(&path))?),
             }
         }
-        audit.note(self.touch_oldest(partition_path, &survey.entries))?;
         let Some(latest) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
         let (was_used, is_used) = (paths(partition_path, &survey), paths(partition_path, &latest));
         audit.flaws.retain(|path, _| is_used.contains(path));
@@ -136,8 +147,12 @@ impl Archive<'_> {
             if size < entry.snapshot().end {
                 return Err(RestoreError::Corrupt(path, FormatError::Checksum));
             }
-            if checksums && !intact.contains(&path) {
-                self.verify(&path, entry, true)?;
+            if !intact.contains(&path) {
+                if checksums {
+                    self.verify(&path, entry, true)?;
+                } else {
+                    self.touch(&path)?;
+                }
                 intact.insert(path);
             }
             Ok(())
@@ -195,13 +210,13 @@ impl Archive<'_> {
         Ok(all)
     }
 
-    /// Reads one byte of the first object. A listing shows archived objects like any other, and they are archived by age.
-    pub(super) fn touch_oldest(self, partition_path: &PartitionPath, entries: &[Entry]) -> Result<(), RestoreError> {
-        entries.first().map_or(Ok(()), |first| self.get(&partition_path.data(first.name), Some(0..1)).map(drop))
+    /// Reads one byte of an object, since a listing shows an archived one like any other.
+    pub(super) fn touch(self, path: &str) -> Result<(), RestoreError> {
+        self.get(path, Some(0..1)).map(drop)
     }
 
     /// Checks the footer and the snapshot of an object, and if `has_blocks`, its records.
-    pub(super) fn verify(self, path: &str, entry: &Entry, has_blocks: bool) -> Result<(), RestoreError> {
+    pub(super) fn verify(self, path: &str, entry: &Entry, has_blocks: bool) -> Result<Footer, RestoreError> {
         let footer = self.decode(path.to_owned(), Some(entry.footer()), Footer::decode)?;
         let mut rest = if has_blocks { &footer.blocks[..] } else { &[] };
         while let Some((blocks, range)) = chunk(rest) {
@@ -209,8 +224,22 @@ impl Archive<'_> {
             rest = &rest[blocks.len()..];
         }
         let check = |bytes: &[u8]| is_snapshot(entry.end, bytes).then_some(()).ok_or(FormatError::Checksum);
-        if entry.snapshot_len > 0 { self.decode(path.to_owned(), Some(entry.snapshot()), check) } else { Ok(()) }
+        if entry.snapshot_len > 0 {
+            self.decode(path.to_owned(), Some(entry.snapshot()), check)?;
+        }
+        Ok(footer)
     }
+}
+
+/// Finds a transaction across `base` that lost its commit marker after its upload, and was then aborted (rule B7).
+fn changed_outcome(before: &Footer, own: &Footer, base: Offset) -> Option<Discrepancy> {
+    let is_listed = |one: &AbortedTransaction| {
+        let mut of_producer = before.aborted.iter().filter(|other| other.producer_id == one.producer_id);
+        of_producer.any(|other| other.first_offset == one.first_offset || other.marker_offset >= base)
+    };
+    let changed =
+        own.aborted.iter().find(|one| one.first_offset < base && base <= one.marker_offset && !is_listed(one))?;
+    Some(Discrepancy::Outcome(changed.producer_id, changed.first_offset))
 }
 
 fn paths(partition_path: &PartitionPath, survey: &Survey) -> BTreeSet<String> {
@@ -223,7 +252,7 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::{Manifest, MemoryStore};
+    use crate::{Failure, Manifest, MemoryStore, Request, StoreError};
 
     #[test]
     fn a_point_without_an_anchor_keeps_its_objects_and_misses_a_lost_one() {
@@ -242,6 +271,13 @@ mod tests {
         let audit = || archive.audit_with_points(&partition_path, &BTreeSet::from([name(2)]), false).unwrap();
         assert_eq!(audit().flaws, BTreeMap::from([(partition_path.data(name(3)), Discrepancy::Unexplained)]));
         assert!(audit().broken.is_empty());
+        let cold = Archive(&|request| match request {
+            Request::Get(path, _) if *path == partition_path.data(name(1)) => {
+                Err(StoreError { failure: Failure::Refused, cause: "archived".into() })
+            }
+            _ => store.lock().call(request),
+        });
+        assert!(cold.audit_with_points(&partition_path, &BTreeSet::from([name(2)]), false).is_err());
         for lost in [partition_path.data(name(1)), partition_path.manifest(name(2))] {
             store.lock().objects.remove(&lost);
             assert!(matches!(&audit().broken[&name(2)], RestoreError::Missing(path) if *path == lost));

@@ -25,4 +25,4 @@ pub use audit::{Audit, Discrepancy};
 pub use copy::PartitionCopy;
 pub use origin::{Origin, RestoreRange};
 pub use seed::{Next, Seed};
-pub use slice::{AsyncStore, Slice, SliceObjects, list};
+pub use slice::{AsyncStore, Slice, SliceObjects, first_to_be_archived, list};

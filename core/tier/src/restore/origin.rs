@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_types::{LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
-use super::slice::Slice;
+use super::slice::{Slice, first_to_be_archived};
 use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
@@ -221,8 +221,8 @@ impl Archive<'_> {
                 return Err(RestoreError::Corrupt(path, FormatError::Checksum));
             }
         }
-        self.touch_oldest(partition_path, entries)?;
-        self.verify(&partition_path.data(last.name), last, last.bytes <= VERIFIED_BYTES)
+        first_to_be_archived(entries).into_iter().try_for_each(|name| self.touch(&partition_path.data(name)))?;
+        self.verify(&partition_path.data(last.name), last, last.bytes <= VERIFIED_BYTES).map(drop)
     }
 }
 

@@ -106,6 +106,21 @@ impl Archive<'_> {
     }
 }
 
+/// The objects that are larger than all older ones. A rule that archives by age and least size takes one of them first.
+///
+/// A listing does not show that an object is archived, and reading each would delay the restore of a long log.
+#[must_use]
+pub fn first_to_be_archived(entries: &[Entry]) -> Vec<Name> {
+    let (mut names, mut largest) = (Vec::new(), 0);
+    for entry in entries {
+        if entry.snapshot().end > largest {
+            largest = entry.snapshot().end;
+            names.push(entry.name);
+        }
+    }
+    names
+}
+
 async fn first_lost(
     store: AsyncStore<'_>,
     place: &PartitionPath,

@@ -247,17 +247,33 @@ fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
 }
 
 #[test]
-fn an_archived_oldest_object_fails_the_preview_and_the_audit() {
+fn any_archived_object_fails_the_audit_and_the_first_of_a_rule_fails_the_preview() {
     let store = store();
-    let oldest = partition_path().data(pin(&store).entries[0].name);
-    let archive = Archive(&|request| match request {
-        crate::Request::Get(path, _) if *path == oldest => {
-            Err(StoreError { failure: Failure::Refused, cause: "archived".into() })
+    let entries = pin(&store).entries;
+    for entry in &entries {
+        let cold = partition_path().data(entry.name);
+        let archive = Archive(&|request| match request {
+            crate::Request::Get(path, _) if *path == cold => {
+                Err(StoreError { failure: Failure::Refused, cause: "archived".into() })
+            }
+            _ => store.lock().call(request),
+        });
+        assert!(matches!(archive.audit(&partition_path(), false), Err(RestoreError::Store(_))), "{cold}");
+        if first_to_be_archived(&entries).contains(&entry.name) {
+            assert!(matches!(archive.origin(&partition_path(), ALL, Some(1)), Err(RestoreError::Store(_))), "{cold}");
         }
-        _ => store.lock().call(request),
+    }
+}
+
+#[test]
+fn a_small_oldest_object_hides_no_larger_one_that_a_rule_archives() {
+    let name = |counter| Name { epoch: 1, counter };
+    let entries = [(1, 9), (2, 5), (3, 200), (4, 200), (5, 10), (6, 300)].map(|(counter, bytes)| crate::Entry {
+        name: name(counter),
+        bytes,
+        ..crate::Entry::default()
     });
-    assert!(matches!(archive.origin(&partition_path(), ALL, Some(1)), Err(RestoreError::Store(_))));
-    assert!(matches!(archive.audit(&partition_path(), false), Err(RestoreError::Store(_))));
+    assert_eq!(first_to_be_archived(&entries), [1, 3, 6].map(name));
 }
 
 #[test]
@@ -291,4 +307,24 @@ fn a_later_manifest_replaces_a_lost_object_only_if_it_has_the_same_records() {
             is_same
         );
     }
+}
+
+#[test]
+fn an_abort_of_records_that_were_uploaded_as_committed_is_found() {
+    let store = store();
+    let entries = pin(&store).entries;
+    let archive = Archive(&|request| store.lock().call(request));
+    let outcomes = || {
+        let flaws = archive.audit(&partition_path(), true).unwrap().flaws;
+        flaws.into_values().filter(|flaw| matches!(flaw, Discrepancy::Outcome(..))).collect::<Vec<_>>()
+    };
+    assert!(outcomes().is_empty());
+    let (path, start) = (partition_path().data(entries[0].name), entries[0].bytes as usize);
+    let mut object = store.lock().objects[&path].to_vec();
+    let part = &mut object[start..start + entries[0].footer_len as usize];
+    let mut footer = crate::Footer::decode(part).unwrap();
+    footer.aborted.iter_mut().find(|one| one.producer_id == 8).unwrap().producer_id = 9;
+    part.copy_from_slice(&footer.encode());
+    store.lock().objects.insert(path, object.into());
+    assert_eq!(outcomes(), [Discrepancy::Outcome(8, 1)]);
 }

@@ -13,6 +13,8 @@ use crate::name::Name;
 
 /// The most paths that wait for their deletion. A sweep finds the others.
 const MAX_GARBAGE: usize = 1_024;
+/// The longest pause between sweeps while a lost log is reported, so that the report ends soon after its objects.
+const LOST_LOG_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The deletions of one leader. They have their own line, so that uploads go on if the store refuses them.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(super) struct Sweeper {
     next_whole: Instant,
     /// The number of unexplained objects that the last whole sweep has found.
     pub(super) unexplained: u64,
+    /// Whether one of them is of a lost log.
+    pub(super) has_lost_log: Option<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -36,12 +40,21 @@ struct Sweep {
     is_listed: bool,
 
     unexplained: u64,
+    has_lost_log: bool,
 }
 
 impl Sweeper {
     pub(super) const fn new(line: CallSequence) -> Self {
         let next_whole = Instant::ZERO;
-        Self { line, garbage: VecDeque::new(), sweep: None, has_dropped: false, next_whole, unexplained: 0 }
+        Self {
+            line,
+            garbage: VecDeque::new(),
+            sweep: None,
+            has_dropped: false,
+            next_whole,
+            unexplained: 0,
+            has_lost_log: None,
+        }
     }
 
     pub(super) fn discard(&mut self, path: String) {
@@ -89,7 +102,10 @@ impl Sweeper {
                     }
                     return Some(());
                 }
-                Some(name) if is_unexplained(manifest, name) => sweep.unexplained += 1,
+                Some(name) if is_unexplained(manifest, name) => {
+                    sweep.unexplained += 1;
+                    sweep.has_lost_log |= manifest.is_of_lost_log(name);
+                }
                 Some(name) if !is_anchored(manifest, name, false) || is_replaced(manifest, name, line)? => {
                     line.delete(path)?
                 }
@@ -102,9 +118,9 @@ impl Sweeper {
             sweep.is_listed = sweep.after.is_none();
         } else {
             if sweep.is_whole {
-                self.unexplained = sweep.unexplained;
-                self.next_whole =
-                    now.after(Duration::from_millis(context.settings.sweep_interval_ms.unsigned_abs().max(1)));
+                (self.unexplained, self.has_lost_log) = (sweep.unexplained, Some(sweep.has_lost_log));
+                let usual = Duration::from_millis(context.settings.sweep_interval_ms.unsigned_abs().max(1));
+                self.next_whole = now.after(if sweep.has_lost_log { usual.min(LOST_LOG_INTERVAL) } else { usual });
             }
             line.succeed();
             self.sweep = None;

@@ -17,7 +17,7 @@ use super::{anchors, plan};
 use crate::edit;
 use crate::health::MergePermit;
 use crate::join::Object;
-use crate::manifest::{Entry, Manifest, Page};
+use crate::manifest::{ALL_LOST, Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
 use crate::point::{ManifestRequest, PointAnswer};
 use crate::status::TieringProblem;
@@ -141,6 +141,12 @@ impl Uploader {
     #[must_use]
     pub const fn unexplained(&self) -> u64 {
         self.sweeper.unexplained
+    }
+
+    /// See [`crate::TierStatus::has_lost_log`].
+    #[must_use]
+    pub const fn has_lost_log(&self) -> Option<bool> {
+        self.sweeper.has_lost_log
     }
 
     /// Works towards a manifest for a restore point (rule B20). Returns `None` until there is an answer.
@@ -271,6 +277,7 @@ impl Uploader {
         if let Some(kept) = is_useless.then_some(0).or(lost) {
             let first = edit::first_above(&self.manifest, kept, &mut |page| line.page(page))?;
             self.manifest = edit::keep(&self.manifest, 0..kept, &mut |page| line.page(page))?;
+            let first = if start == 0 && lost == Some(from) { Some(ALL_LOST) } else { first };
             if let Some(from) = lost {
                 self.manifest.leave_unexplained(first.unwrap_or(name), self.name);
                 let manifest = line.partition_path.manifest(name);
