@@ -1,5 +1,5 @@
 //! Decides whether this replica is eligible to lead. It is ineligible if its log is corrupt, its disk is full or hangs,
-//! or its broker is about to stop.
+//! it has just lost its producers, or its broker is about to stop.
 //!
 //! An ineligible replica still has the records that it acknowledged, so it keeps voting and acknowledging. Raft is told
 //! that the replica is ineligible. If the replica leads, it hands over to an in-sync replica.
@@ -34,6 +34,8 @@ pub(crate) struct Eligibility {
     process_hangs: bool,
     /// Whether the topic may have used up its part of the disk. Only then does each step look that up.
     lacks_room: bool,
+    /// Whether producers that the log has lost may still retry a batch.
+    awaits_retries: bool,
     /// Set while this replica has a corrupt log or a full disk, and no other replica leads.
     ///
     /// The `bool` is true if this replica leads, and false if nobody does. The `Instant` is when that situation began.
@@ -78,12 +80,13 @@ impl Eligibility {
     }
 
     /// The time at which the next timer is needed.
-    pub(crate) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self, state: &State) -> Instant {
+        let retried = retries_end(state).filter(|_| self.awaits_retries).unwrap_or(Instant::NEVER);
         let last_resort = match self.alone_since {
             Some((false, since)) if self.yields => since.after(LAST_RESORT_DELAY),
             _ => Instant::NEVER,
         };
-        self.hand_over_at.unwrap_or(Instant::NEVER).min(last_resort)
+        self.hand_over_at.unwrap_or(Instant::NEVER).min(last_resort).min(retried)
     }
 
     /// Decides whether another replica should lead.
@@ -105,7 +108,9 @@ impl Eligibility {
     ) -> YieldActions {
         self.lacks_room = self.lacks_room && space.is_used_up_by(state.partition().topic);
         let is_alone = state.is_alone();
-        let is_impaired = (lacks_records(integrity) || lacks_space(state) || self.lacks_room) && !is_alone;
+        self.awaits_retries = retries_end(state).is_some_and(|end| now.instant < end);
+        let lacks_data = lacks_records(integrity) || self.awaits_retries;
+        let is_impaired = (lacks_data || lacks_space(state) || self.lacks_room) && !is_alone;
         let hangs = ((state.log.disk_hangs() && state.raft.has_fitter_majority()) || self.process_hangs) && !is_alone;
         let leads = state.is_elected();
         let is_led = !leads && state.raft.leader().is_some();
@@ -157,6 +162,12 @@ impl Eligibility {
 #[mutation(LeadCorrupt => false)]
 fn lacks_records(integrity: &IntegrityTasks) -> bool {
     integrity.is_repairing()
+}
+
+/// Until when this replica, as the leader, could not recognize a retried batch.
+#[mutation(LeadWithoutProducers => None)]
+fn retries_end(state: &State) -> Option<Instant> {
+    state.log.stored().lost_producers_until()
 }
 
 /// Whether the disk is full or descriptors are used up, so that this replica could not accept records as the leader.

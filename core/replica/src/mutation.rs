@@ -39,6 +39,8 @@ pub enum Mutation {
     NeverStalled,
     /// A leader with a full disk continues to lead.
     LeadFull,
+    /// A replica that has lost its producer snapshots leads at once.
+    LeadWithoutProducers,
     /// A follower with a full disk always refetches after the initial backoff, instead of doubling it.
     NoPause,
     /// Retention and compaction keep their usual intervals on a full disk (rule H6).

@@ -244,7 +244,8 @@ impl Replica {
             next = next.min(self.reservation.deadline()).min(self.state.memory.deadline());
         }
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
-            next = next.min(self.state.log.deadline()).min(self.integrity.deadline()).min(self.eligibility.deadline());
+            next = next.min(self.state.log.deadline()).min(self.integrity.deadline());
+            next = next.min(self.eligibility.deadline(&self.state));
             next = next.min(self.state.log.compaction_deadline()).min(self.requests.keys_deadline(&self.state));
             next = next.min(self.tiering.as_ref().map_or(Instant::NEVER, |tiering| tiering.deadline()));
             next = next.min(self.queues.as_ref().map_or(Instant::NEVER, |queues| queues.deadline(&self.state)));

@@ -124,9 +124,9 @@ impl Requests {
             return Err(from);
         }
         // The other half of the request's time is for the commit.
-        let patience = (early::deadline(&op).since(now) / 2).min(MAX_HOLD);
+        let max_wait = (early::deadline(&op).since(now) / 2).min(MAX_HOLD);
         self.early.push_unchecked(from, op, now.after(FLUSH_TIMEOUT));
-        let latest = if self.early.is_overfull() { now } else { now.after(patience) };
+        let latest = if self.early.is_overfull() { now } else { now.after(max_wait) };
         let points = self.points.get_or_insert_default();
         points.until = points.until.map(|until| until.min(latest));
         points.has_queued = true;

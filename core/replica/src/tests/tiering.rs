@@ -1,5 +1,7 @@
 //! Tiered storage on three replicas: uploads, deposed leaders, retention, and replicas that begin at the tail.
 
+mod lost_log;
+mod producers;
 mod queues;
 mod repair;
 mod stage;
