@@ -184,7 +184,7 @@ impl Sessions {
             can_decide: self.directory.reaches_acceptors(&image),
             may_drain: image.layers().get(BROKER_DEGRADED_DRAIN_ENABLE),
             epoch: image.epoch(),
-            leads_nothing: self.directory.vitals().is_slow(self.local.broker)
+            leads_nothing: (self.directory.vitals().is_slow(self.local.broker) || monitor.has_cut_link())
                 && self.directory.partitions_where(|view| view.leader_epoch().is_some()).is_empty(),
         };
         let Outgoing { number, report, pings, is_urgent } = monitor.tick(now, &peers, state);

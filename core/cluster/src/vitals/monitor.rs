@@ -19,6 +19,8 @@ use super::verdict::{Degradation, Symptom};
 
 /// A broker is cut off after this long without a majority, or without a peer that others reach.
 const ISOLATION: Duration = Duration::from_secs(4);
+/// A peer that has started behind a cut link gets this long to take the blame for it.
+const NEWCOMER: Duration = Duration::from_secs(6);
 /// The timers of replicas follow times within this range. Their fixed parts cover shorter ones.
 const MIN_TIME: Duration = Duration::from_millis(10);
 const MAX_TIME: Duration = Duration::from_secs(30);
@@ -65,6 +67,8 @@ pub(crate) struct Monitor {
     /// The time of the last flush, or `None` if it has failed.
     last_flush: Option<Duration>,
     links: BTreeMap<BrokerId, Link>,
+    /// The peers without a session that have been down within [`NEWCOMER`], and the last time at which they were.
+    down_at: BTreeMap<BrokerId, Instant>,
     judge: Judge,
     isolated_since: Option<Instant>,
     conditions: Arc<Conditions>,
@@ -84,6 +88,7 @@ impl Monitor {
             flush_began: None,
             last_flush: Some(Duration::ZERO),
             links: BTreeMap::new(),
+            down_at: BTreeMap::new(),
             judge: Judge::default(),
             isolated_since: None,
             conditions: Arc::default(),
@@ -93,6 +98,11 @@ impl Monitor {
     /// When the next tick is due. A broker without peers has none.
     pub(crate) const fn deadline(&self) -> Instant {
         self.next_tick
+    }
+
+    /// Whether a peer that other brokers reach had no session at the last tick.
+    pub(crate) fn has_cut_link(&self) -> bool {
+        self.conditions.lost.iter().any(|(_, runs)| *runs)
     }
 
     pub(crate) fn peers_changed(&mut self, now: Instant) {
@@ -176,6 +186,7 @@ impl Monitor {
         let has_only_old_peers = self.links.is_empty() && peers.iter().any(|peer| peer.process.is_some());
         self.clock.start(peers.is_empty() || has_only_old_peers);
         self.compare_clocks(raw);
+        self.note_deaths(now, peers);
 
         let (mut degraded, first_hand) = self.verdicts_of_others(now);
         let up = self.links.iter().filter(|(_, link)| link.is_up());
@@ -185,6 +196,8 @@ impl Monitor {
             reports: up.filter_map(|(id, link)| Some((*id, link.report(now)?))).collect(),
             peers: peers.iter().filter(|peer| peer.is_registered).map(|peer| peer.broker).collect(),
             drained: self.conditions.drained,
+            new_to: peers.iter().filter(|it| it.count == 0 && state.leads_nothing).map(|it| it.broker).collect(),
+            newcomers: self.down_at.keys().copied().collect(),
             skew: self.clock.confirmed(now).map_or(0, |wall| raw.wall.saturating_sub(wall)),
             had_lost_listener: self
                 .judge
@@ -204,6 +217,15 @@ impl Monitor {
         let up = self.links.iter_mut().filter(|(_, link)| link.is_up());
         let pings = up.map(|(id, link)| (*id, link.ping(now))).collect();
         Outgoing { number: self.ticks, report: Message::Report(own).encode(0), pings, is_urgent }
+    }
+
+    fn note_deaths(&mut self, now: Instant, peers: &[PeerSession]) {
+        let recent = |peer: &PeerSession| {
+            let is_down = self.runs(peer.broker, Instant::ZERO) == Some(false);
+            let at = if is_down { now } else { *self.down_at.get(&peer.broker)? };
+            (now < at.after(NEWCOMER)).then_some((peer.broker, at))
+        };
+        self.down_at = peers.iter().filter(|peer| peer.process.is_none()).filter_map(recent).collect();
     }
 
     fn follow_routes(&mut self, now: Instant, peers: &[PeerSession], degraded: &[Degradation]) {
@@ -284,7 +306,9 @@ impl Monitor {
     fn lost(&self, peers: &[PeerSession]) -> Vec<(BrokerId, bool)> {
         let can_learn = self.links.values().any(Link::is_up);
         let fate = |peer: &PeerSession| {
-            let lost_at = self.links.get(&peer.broker).and_then(|link| link.lost_at).filter(|_| can_learn);
+            let never_met = (peer.count == 0 && peer.is_registered).then_some(Instant::ZERO);
+            let lost_at =
+                self.links.get(&peer.broker).and_then(|link| link.lost_at).or(never_met).filter(|_| can_learn);
             Some((peer.broker, lost_at.map_or(Some(false), |at| self.runs(peer.broker, at))?))
         };
         peers.iter().filter(|peer| peer.process.is_none()).filter_map(fate).collect()

@@ -8,7 +8,7 @@ use millrace_raft::Conditions;
 use millrace_types::{BrokerId, Instant};
 use parking_lot::{Mutex, RwLock};
 
-use super::verdict::Degradation;
+use super::verdict::{Degradation, Symptom};
 
 /// Refusals of clients that are farther apart have nothing to do with each other.
 const REFUSAL_GAP: Duration = Duration::from_secs(15);
@@ -81,6 +81,18 @@ impl Vitals {
     #[must_use]
     pub fn stuck(&self) -> Option<BrokerId> {
         self.latest.read().degraded.iter().find(|one| one.is_stuck()).map(|one| one.broker)
+    }
+
+    /// A broker whose clock is wrong now. A cloud store may refuse its requests, since their signatures have that time.
+    #[must_use]
+    pub fn wrong_clock(&self) -> Option<BrokerId> {
+        let is_wrong = |one: &&Degradation| matches!(one.symptom, Symptom::Clock(_)) && !one.is_over;
+        self.latest.read().degraded.iter().find(is_wrong).map(|one| one.broker)
+    }
+
+    /// Sets the verdicts until the next sample. Only tests call this.
+    pub fn set_degraded(&self, degraded: Vec<Degradation>) {
+        self.latest.write().degraded = degraded;
     }
 
     /// The broker that is stuck and leads nothing. Metadata omits it like a dead one.

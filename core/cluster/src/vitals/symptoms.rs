@@ -22,6 +22,10 @@ pub(super) struct Comparison<'a> {
     /// All other registered brokers.
     pub(super) peers: Vec<BrokerId>,
     pub(super) drained: Option<BrokerId>,
+    /// If this broker leads nothing: the peers that it has not reached since its start.
+    pub(super) new_to: Vec<BrokerId>,
+    /// The peers without a session that were down a moment ago.
+    pub(super) newcomers: Vec<BrokerId>,
     /// The milliseconds by which this machine's clock is ahead of the cluster's time.
     pub(super) skew: i64,
     pub(super) had_lost_listener: bool,
@@ -90,13 +94,15 @@ impl Comparison<'_> {
     }
 
     /// Of the two ends of a bad link, the one with more bad links takes the blame. Next comes the one that is drained
-    /// already, since that needs no handover, and then the higher id.
+    /// already, since that needs no handover. Next comes one that has started behind a cut, since the other end has
+    /// taken over their pairs and cannot hand them back. Last comes the higher id.
     #[mutation(IgnoreLinks => None)]
     fn links(&self) -> Option<Symptom> {
         let bad = self.bad_links();
-        let blame = |id, links| (links, self.drained == Some(id), id);
+        let blame = |id, links, is_new: bool| (links, self.drained == Some(id), is_new, id);
         let is_own = |(peer, _): &&(BrokerId, u32)| {
-            blame(self.me, bad.len()) > blame(*peer, 1 + self.third_parties(*peer).filter(|it| *it > SLOW).count())
+            let of_peer = 1 + self.third_parties(*peer).filter(|it| *it > SLOW).count();
+            blame(self.me, bad.len(), self.new_to.contains(peer)) > blame(*peer, of_peer, self.newcomers.contains(peer))
         };
         // Lossy links are cut in turn, and delay every leader meanwhile.
         let of_several = bad.iter().map(|(_, figure)| *figure).filter(|it| *it != BROKEN && bad.len() > 1).max();

@@ -1,6 +1,6 @@
 //! Tests the monitors of a few brokers, whose disks, links and clocks the test sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ struct Broker {
     flush_began: Option<u64>,
     skew: i64,
     epoch: u64,
+    /// The peers with which it has had a session.
+    met: BTreeSet<usize>,
 }
 
 /// Takes the lower and the higher id, the time and the size. Returns the delay of a ping, or `None` without a session.
@@ -52,7 +54,7 @@ fn time(now: u64, skew: i64) -> Now {
 fn broker(at: usize, skew: i64) -> Broker {
     let (vitals, clock) = (Arc::<Vitals>::default(), Arc::<ClusterClock>::default());
     let monitor = Monitor::new(process(at).key.broker, Arc::clone(&vitals), Arc::clone(&clock), false);
-    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0 }
+    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0, met: BTreeSet::new() }
 }
 
 impl Cluster {
@@ -77,7 +79,7 @@ impl Cluster {
     fn step(&mut self, at: usize) {
         let (now, network, count) = (self.now, self.network, self.brokers.len());
         let delay = |peer: usize, size| network(at.min(peer), at.max(peer), now, size);
-        let Broker { monitor, flush, flush_began, skew, epoch, .. } = &mut self.brokers[at];
+        let Broker { monitor, flush, flush_began, skew, epoch, met, .. } = &mut self.brokers[at];
         let raw = time(now, *skew);
         if flush_began.is_none() && now.is_multiple_of(500) {
             *flush_began = Some(now);
@@ -87,9 +89,16 @@ impl Cluster {
             monitor.flush_ended(raw.instant, flush.is_some());
         }
         if monitor.deadline() <= raw.instant {
+            met.extend((0..count).filter(|peer| delay(*peer, 0).is_some()));
             let session = |peer| {
                 let (broker, process) = (process(peer).key.broker, delay(peer, 0).map(|_| process(peer)));
-                PeerSession { broker, process, count: 1, has_vitals: true, is_registered: true }
+                PeerSession {
+                    broker,
+                    process,
+                    count: u64::from(met.contains(&peer)),
+                    has_vitals: true,
+                    is_registered: true,
+                }
             };
             let peers: Vec<_> = (0..count).filter(|peer| *peer != at).map(session).collect();
             let can_decide = self.is_forced || peers.iter().any(|peer| peer.process.is_some());
@@ -250,6 +259,27 @@ fn a_link_that_turns_slow_between_the_last_two_brokers_is_blamed_when_a_third_re
     cluster.network = |_, b, _, _| Some(if b == 2 { 0 } else { 300 });
     cluster.run(5);
     assert_eq!(cluster.drained(), [1]);
+}
+
+#[test]
+fn a_broker_that_starts_behind_a_cut_is_drained_unless_it_leads() {
+    let down: [Network; 2] = [|a, _, _, _| (a != 0).then_some(0), |a, b, _, _| (a != 1 && b != 1).then_some(0)];
+    let cut: [Network; 2] = [|_, b, _, _| (b != 1).then_some(0), |a, _, _, _| (a != 1).then_some(0)];
+    // Only broker 0 leads nothing.
+    for (started, partner, network, drained) in [(0_usize, 1, cut[0], 0), (1, 0, cut[0], 1), (1, 2, cut[1], 2)] {
+        let mut cluster = Cluster::sound(3);
+        cluster.network = down[started];
+        cluster.run(10);
+        (cluster.brokers[started], cluster.network) = (broker(started, 0), network);
+        cluster.run(15);
+        for one in &cluster.brokers {
+            let verdicts = one.vitals.degraded();
+            assert_eq!((one.vitals.drained(), verdicts.len()), (Some(BrokerId(drained)), 1), "{verdicts:?}");
+        }
+        let Broker { monitor, vitals, .. } = &cluster.brokers[started];
+        assert_eq!(vitals.newer_conditions(&mut 0).unwrap().lost, [(BrokerId(partner), true)]);
+        assert!(monitor.has_cut_link());
+    }
 }
 
 #[test]

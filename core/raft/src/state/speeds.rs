@@ -75,17 +75,24 @@ impl State {
         self.conditions.as_ref()?.lost.iter().find(|(broker, _)| *broker == key.broker).map(|(_, runs)| *runs)
     }
 
-    /// In a pair with a witness: the other replica, if it is unreachable and should lead in case that their link is cut.
-    pub(crate) fn lost_partner(&self) -> Option<ReplicaKey> {
+    /// In a pair with a witness: the other replica, if it is unreachable and not drained.
+    fn unreachable_partner(&self) -> Option<ReplicaKey> {
         let members = self.configuration();
         let is_pair = self.conditions.is_some() && members.voters.len() == 3 && members.data_voters().count() == 2;
-        let partner = members.data_voters().find(|key| is_pair && key.broker < self.key().broker)?;
+        let partner = members.data_voters().find(|key| is_pair && key.broker != self.key().broker)?;
         (!self.is_reachable(partner) && !self.is_drained(partner)).then_some(partner)
+    }
+
+    /// The unreachable partner, if it should lead in case that their link is cut.
+    pub(crate) fn lost_partner(&self) -> Option<ReplicaKey> {
+        self.unreachable_partner().filter(|partner| partner.broker < self.key().broker)
     }
 
     /// Whether this replica should not lead, and the other voters can hold an election without it.
     pub(crate) fn stands_back(&self) -> bool {
-        (self.is_drained(self.key()) && self.other_voters().count() >= self.configuration().majority())
-            || self.lost_partner().is_some_and(|partner| self.runs(partner) == Some(true))
+        let is_drained = self.is_drained(self.key());
+        let better = if is_drained { self.unreachable_partner() } else { self.lost_partner() };
+        (is_drained && self.other_voters().count() >= self.configuration().majority())
+            || better.is_some_and(|partner| self.runs(partner) == Some(true))
     }
 }

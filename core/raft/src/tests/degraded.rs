@@ -36,14 +36,18 @@ impl Trio {
         Self::with_third(min_in_sync, VoterRole::Data)
     }
 
-    fn with_third(min_in_sync: usize, third: VoterRole) -> Self {
+    fn unstarted(min_in_sync: usize, third: VoterRole) -> Self {
         let roles = [VoterRole::Data, VoterRole::Data, third];
         let voters = (0..).zip(roles).map(|(id, role)| Voter { key: instance(id).key, role }).collect();
         let found = Restored { configuration: Configuration::first(voters), ..Restored::default() };
         let settings = Settings { min_in_sync, ..Settings::default() };
         let found = |at: usize| Restored { witness: roles[at] == VoterRole::Witness, ..found.clone() };
         let rafts = (0..3).map(|at| Raft::new(instance(id(at)), found(at), settings, at as u64)).collect();
-        let mut trio = Self { rafts, ..Self::default() };
+        Self { rafts, ..Self::default() }
+    }
+
+    fn with_third(min_in_sync: usize, third: VoterRole) -> Self {
+        let mut trio = Self::unstarted(min_in_sync, third);
         for at in 0..3 {
             trio.step(at, Event::Start);
             [1, 2].into_iter().for_each(|by| trio.step(at, Event::SessionUp(instance(id((at + by) % 3)))));
@@ -180,6 +184,21 @@ fn a_wait_for_hanging_disks_ends_with_the_hang() {
 }
 
 #[test]
+fn a_candidate_waits_for_its_own_vote_even_if_the_disks_seem_to_recover() {
+    let mut trio = Trio { flush: [30_000; 3], ..Trio::new(2) };
+    trio.measure(None);
+    trio.step(2, Event::Ineligible(true));
+    trio.kill(0);
+    trio.run(200);
+    trio.flush = [0; 3];
+    trio.measure(None);
+    for _ in 0..20 {
+        assert_eq!((trio.rafts[1].role(), trio.rafts[1].epoch()), (RoleKind::Candidate, 2));
+        trio.run(100);
+    }
+}
+
+#[test]
 fn only_sound_disks_are_fitter() {
     for (flush, is_fitter) in [([4_000, 5, 5], true), ([4_000, 5, 2_000], false), ([4_000; 3], false)] {
         let mut trio = Trio { flush, ..Trio::new(2) };
@@ -270,6 +289,25 @@ fn a_drained_leader_of_a_pair_resigns_as_soon_as_it_loses_its_partner() {
         assert_eq!(trio.leader(), (!is_drained).then_some(1));
         trio.run(1_400);
         assert_eq!(trio.leader(), Some(usize::from(!is_drained)));
+    }
+}
+
+#[test]
+fn a_new_pair_behind_a_cut_is_led_by_the_end_that_is_not_drained() {
+    for (drained, leader) in [(Some(BrokerId(0)), 1_usize), (Some(BrokerId(1)), 0), (None, 0)] {
+        let mut trio = Trio::unstarted(1, VoterRole::Witness);
+        trio.step(2, Event::Start);
+        // The wrong end could be elected first.
+        for at in [1 - leader, leader] {
+            let conditions = Conditions { lost: vec![(BrokerId(id(1 - at)), true)], drained, ..Conditions::default() };
+            trio.step(at, Event::Start);
+            trio.rafts[at].set_conditions(NOW, conditions.into());
+            trio.step(2, Event::SessionUp(instance(id(at))));
+            trio.step(at, Event::SessionUp(instance(2)));
+            trio.run(200);
+        }
+        trio.run(2_000);
+        assert_eq!(trio.leader(), Some(leader), "{drained:?}");
     }
 }
 
