@@ -189,10 +189,12 @@ fn the_command_is_killed_at_once_if_its_store_was_replaced() {
     let (_directory, _broker, shell) = start();
     let mut holder = shell.hold(2 * TTL, STUBBORN);
     holder.line();
-    assert!(shell.run("topic delete millrace-locks", 5).contains("give earlier tokens again"));
+    assert!(shell.run("topic delete millrace-locks", 5).contains("with all held locks free"));
     shell.run("topic alter millrace-locks --config conditional.append.max.bytes=0", 0);
     shell.run("topic delete millrace-locks", 0);
     shell.run("kv create millrace-locks", 0);
     assert_eq!(holder.code(), Some(7));
     assert!(holder.output.next().is_none(), "the end of the lease would have sent SIGTERM first");
+    let token = shell.run("lock job --acquire", 0);
+    assert!(token.trim().parse::<i64>().unwrap() >= 1 << 33, "{token}");
 }

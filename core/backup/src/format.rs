@@ -224,6 +224,8 @@ impl Backup {
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();
+        let recreated = image.membership().deleted_stores.iter().map(|(_, generation)| *generation);
+        let numbered = recreated.fold(image.tiering().generation, u32::max);
         let restored = image.topics().filter(|topic| topic.tiering.folder.as_ref().is_some_and(|own| own.is_restored));
         Self {
             cluster_id: image.cluster_id().to_owned(),
@@ -234,7 +236,7 @@ impl Backup {
             quotas: image.security().quotas().cloned().collect(),
             users,
             groups,
-            generation: restored.map(|topic| topic.first_generation).fold(image.tiering().generation, u32::max),
+            generation: restored.map(|topic| topic.first_generation).fold(numbered, u32::max),
             ..Self::default()
         }
     }

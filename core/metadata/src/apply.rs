@@ -270,6 +270,7 @@ fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     Arc::make_mut(&mut image.deleted).record(id);
     adoption::forget(image, &topic);
     membership::note_deleted_schemas(image, &topic);
+    membership::note_deleted_store(image, &topic);
     if let Some(folder) = &topic.tiering.folder {
         tiering::purge(image, folder);
     }

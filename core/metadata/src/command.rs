@@ -190,6 +190,23 @@ pub enum ConfigOperation {
     Incremental(Vec<(String, ConfigOperationKind, Option<String>)>),
 }
 
+impl ConfigOperation {
+    /// Whether the operation names `key`.
+    #[must_use]
+    pub fn names(&self, key: &str) -> bool {
+        self.names_any(|name| name == key)
+    }
+
+    /// Whether the operation names a key for which `is_meant` holds.
+    #[must_use]
+    pub fn names_any(&self, is_meant: impl Fn(&str) -> bool) -> bool {
+        match self {
+            Self::Replace(values) => values.iter().any(|(key, _)| is_meant(key)),
+            Self::Incremental(steps) => steps.iter().any(|(key, ..)| is_meant(key)),
+        }
+    }
+}
+
 /// The operation that IncrementalAlterConfigs applies to one configuration key (KIP-339).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigOperationKind {

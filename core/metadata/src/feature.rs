@@ -113,6 +113,8 @@ features! {
     SlowJobs = 4,
     /// One record stands for many transactional ids of a series.
     FoldedIds = 4,
+    /// A key-value store begins above the tokens of a deleted one of its name.
+    DeletedStores = 4,
     /// Topics list their derived settings. Also the keys and values of Kafka that earlier releases refuse.
     DerivedSettings = 4,
     /// Data brokers hold witnesses by default, and partitions that lack a witness get one.

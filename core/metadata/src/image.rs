@@ -1,14 +1,15 @@
 //! The replicated cluster metadata at one metadata epoch.
 
 mod adoption;
+mod check;
 mod owners;
 mod queues;
 mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Timestamp, TopicId, TopicPartition};
 
 use crate::adoption::Adoption;
 use crate::broker::Broker;
@@ -79,6 +80,8 @@ pub struct Image {
     by_name: ShardedSet<ByName>,
     by_id: ShardedSet<ById>,
     partitions: usize,
+    /// The cached result of [`Self::promoted_level_at`]. Each change of a topic clears it.
+    promoted_level_at: OnceLock<Option<Timestamp>>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
     collisions: ShardedSet<ByCollidingName>,
     pub(crate) configs: Arc<DynamicConfigs>,
@@ -117,6 +120,7 @@ impl Image {
             by_name: ShardedSet::new(),
             by_id: ShardedSet::new(),
             partitions: 0,
+            promoted_level_at: OnceLock::new(),
             collisions: ShardedSet::new(),
             configs: Arc::new(configs),
             client_metrics: Arc::default(),
@@ -364,6 +368,7 @@ impl Image {
     pub(crate) fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let ById(topic) = self.by_id.take(ById::hash(id), &id)?;
         self.partitions -= topic.partitions.len();
+        self.promoted_level_at = OnceLock::new();
         self.by_name.take(ByName::hash(&topic.name), &*topic.name);
         if ByCollidingName::is_possible(&topic.name) {
             let key = ByCollidingName(Arc::clone(&topic.name));
@@ -378,6 +383,7 @@ impl Image {
         topic.settings.carried = topic.carried_producers();
         let replaced = self.topic_by_id(topic.id).map_or(0, |old| old.partitions.len());
         self.partitions = self.partitions - replaced + topic.partitions.len();
+        self.promoted_level_at = OnceLock::new();
         let topic = Arc::new(topic);
         if ByCollidingName::is_possible(&topic.name) {
             let key = ByCollidingName(Arc::clone(&topic.name));
@@ -432,51 +438,6 @@ impl Image {
         for topic in changed {
             self.put(topic);
         }
-    }
-
-    /// Checks the invariants of the state.
-    ///
-    /// # Errors
-    /// Describes the first violated invariant.
-    pub fn check(&self) -> Result<(), String> {
-        if self.by_name.len() != self.by_id.len() {
-            return Err(format!("{} topics by name, {} by id", self.by_name.len(), self.by_id.len()));
-        }
-        let ambiguous = self.by_id.iter().filter(|one| ByCollidingName::is_possible(&one.0.name)).count();
-        if ambiguous != self.collisions.len() {
-            return Err(format!("{ambiguous} names can collide, {} are in the index", self.collisions.len()));
-        }
-        for (at, acceptor) in self.acceptors.iter().enumerate() {
-            if self.acceptors[..at].iter().any(|other| other.broker == acceptor.broker) {
-                return Err(format!("broker {} is an acceptor twice", acceptor.broker));
-            }
-        }
-        for topic in self.topics() {
-            let name = &topic.name;
-            if !self.topic_by_id(topic.id).is_some_and(|other| Arc::ptr_eq(other, topic)) {
-                return Err(format!("the id of topic {name} leads to another topic"));
-            }
-            if self.topic_by_public_id(topic.public_id()).is_none_or(|other| other.id != topic.id) {
-                return Err(format!("the public id of topic {name} leads to another topic"));
-            }
-            if topic.partitions.is_empty() {
-                return Err(format!("topic {name} has no partitions"));
-            }
-            for (number, assignment) in topic.partitions.iter().enumerate() {
-                if assignment.replicas.is_empty() {
-                    return Err(format!("partition {name}-{number} has no replicas"));
-                }
-                if let Some(unknown) = assignment.involved().find(|id| !self.brokers.contains_key(id)) {
-                    return Err(format!("partition {name}-{number} is on the unregistered broker {unknown}"));
-                }
-                if assignment.target_witness().is_some_and(|id| assignment.has_replica(id)) {
-                    return Err(format!(
-                        "the target witness of partition {name}-{number} is on a broker with a replica"
-                    ));
-                }
-            }
-        }
-        self.security.check()
     }
 }
 

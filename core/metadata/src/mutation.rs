@@ -157,6 +157,8 @@ pub enum Mutation {
     ReuseFolder,
     /// Tiered storage B21: a topic that a restored cluster creates counts its epochs and tokens from zero.
     RepeatNumbersOfLostTopic,
+    /// Conditional appends C10: a new store gives the tokens of a deleted one again.
+    RepeatTokensOfDeletedStore,
     /// Queues Q15: a change that drops jobs or breaks their order needs no force.
     UnguardedQueues,
     /// Adoption E9: a change of a topic's settings drops the derived ones, such as the retention of its source.

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
+use crate::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
 use crate::name::SCHEMAS;
@@ -15,6 +17,13 @@ const MAX_REMOVED: usize = 1_024;
 
 /// The number of ended operations that operators can look up.
 const MAX_ENDED: usize = 32;
+
+/// The number of deleted key-value stores whose names are remembered.
+const MAX_DELETED_STORES: usize = 256;
+
+/// The most generations by which a store begins above the cluster's. Each costs its partitions four segments, so a name
+/// that is deleted again and again starts over.
+const MAX_STORE_GENERATIONS: u32 = 32;
 
 /// Applies one change.
 ///
@@ -103,6 +112,23 @@ pub(super) fn note_deleted_schemas(image: &mut Image, deleted: &Topic) {
     if &*deleted.name == SCHEMAS && image.membership.supports(Feature::ClusterSwitches) {
         let next = &mut Arc::make_mut(&mut image.membership).schemas_generation;
         *next = Some(next.unwrap_or(0).max(deleted.first_generation) + 1);
+    }
+}
+
+/// Remembers the deletion of a key-value store, since clients may still hold its tokens (rule C10).
+#[mutation(RepeatTokensOfDeletedStore)]
+pub(super) fn note_deleted_store(image: &mut Image, deleted: &Topic) {
+    // The resolved settings can differ between brokers, and this result must not.
+    let is_store = CONDITIONAL_APPEND_ENABLE.is_true_in(&deleted.overrides)
+        && deleted.overrides.get(CLEANUP_POLICY.name).is_none_or(|policy| policy.contains("compact"));
+    if is_store && image.membership.supports(Feature::DeletedStores) {
+        // A forced recovery may have used the generation in between.
+        let next = deleted.first_generation.max(image.membership.store_generation(&deleted.name)) + 2;
+        let stores = &mut Arc::make_mut(&mut image.membership).deleted_stores;
+        stores.retain(|(name, _)| **name != *deleted.name);
+        if next <= image.tiering.generation + MAX_STORE_GENERATIONS {
+            push_bounded(stores, (deleted.name.to_string(), next), MAX_DELETED_STORES);
+        }
     }
 }
 

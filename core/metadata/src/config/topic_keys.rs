@@ -176,7 +176,7 @@ keys! {
         "The queues whose jobs the topic holds, so that retention spares unfinished ones. Commas, blanks and percent \
          signs in a name are percent-encoded. The brokers maintain the key, which is derived until a client sets it.");
     REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Kind::Boolean(false),
-        "Whether a topic with remote.storage.enable stops copying segments; without effect on others.");
+        "Whether the topic stops copying segments to the remote store. This also stops the backup of its records.");
     REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Kind::Boolean(false),
         "Must be true to switch remote.storage.enable off, which deletes the topic's records in the remote store.");
     REMOTE_SEGMENT_MS: i64 = key("remote.segment.ms", long(1, 3_600_000),

@@ -65,6 +65,15 @@ impl Image {
         Some(self.adoption.imported_ids).filter(|ids| *ids != ImportedIds::default())
     }
 
+    /// The latest time at which a promoted topic had all records of its source.
+    #[must_use]
+    pub fn promoted_level_at(&self) -> Option<Timestamp> {
+        *self.promoted_level_at.get_or_init(|| {
+            let adopted = self.unsorted_topics().filter_map(|topic| topic.adopted.as_ref());
+            adopted.filter(|one| one.promotion.is_some()).map(|one| one.level_at).max()
+        })
+    }
+
     /// The topic that clients know by this id (rule E5).
     #[must_use]
     pub fn topic_by_public_id(&self, id: TopicId) -> Option<&Arc<Topic>> {

@@ -192,6 +192,12 @@ impl Log {
         self.sessions.least_applied(&self.maintenance.degraded).map_or(own, |least| least.min(own))
     }
 
+    /// Whether `broker` is a reachable peer that is not known to have applied `epoch`, even a degraded one.
+    #[must_use]
+    pub fn peer_lacks(&self, broker: BrokerId, epoch: u64) -> bool {
+        self.sessions.lacks(broker, epoch)
+    }
+
     /// Handles one event. The host must carry out the effects in the order in which they are added to `out`.
     pub fn step(&mut self, now: Instant, event: Event, out: &mut Vec<Effect>) {
         self.now = now;

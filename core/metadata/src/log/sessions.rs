@@ -123,6 +123,11 @@ impl Sessions {
         (farthest.1.reaches > epoch).then_some(*farthest.0)
     }
 
+    /// Whether `broker` is reachable, and has not reported `epoch` as applied.
+    pub(super) fn lacks(&self, broker: BrokerId, epoch: u64) -> bool {
+        self.live.get(&broker).is_some_and(|session| session.applied.unwrap_or(0) < epoch)
+    }
+
     /// Returns the lowest durably applied epoch among the peers, ignoring those that are still catching up or
     /// `degraded`. Returns `None` if no peer is left.
     pub(super) fn least_applied(&self, degraded: &[BrokerId]) -> Option<u64> {

@@ -50,6 +50,9 @@ pub struct Membership {
     /// The first generation of the next `_schemas`, if one was deleted. Its ids then leap above those of the old one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schemas_generation: Option<u32>,
+    /// The key-value stores that were deleted last, oldest first, each with the first generation of its successor.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deleted_stores: Vec<(String, u32)>,
 }
 
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.
@@ -101,6 +104,11 @@ impl Membership {
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.founders.is_none()
+    }
+
+    /// The lowest generation for a new key-value store of this name.
+    pub(crate) fn store_generation(&self, name: &str) -> u32 {
+        self.deleted_stores.iter().find(|(deleted, _)| deleted == name).map_or(0, |(_, next)| *next)
     }
 
     /// Whether this data directory belongs to a removed broker.

@@ -42,14 +42,6 @@ pub(super) fn changed(
     }
 }
 
-/// Whether `operation` names `key`.
-pub(super) fn names(operation: &ConfigOperation, key: &str) -> bool {
-    match operation {
-        ConfigOperation::Replace(values) => values.iter().any(|(name, _)| name == key),
-        ConfigOperation::Incremental(steps) => steps.iter().any(|(name, ..)| name == key),
-    }
-}
-
 /// Refuses a key that appears twice or has no value. Each item of `keys` is a key, and whether its value is missing.
 fn check_keys<'a>(keys: impl Iterator<Item = (&'a str, bool)>, names: &mut BTreeSet<&'a str>) -> Result<(), ItemError> {
     let mut nulls = Vec::new();

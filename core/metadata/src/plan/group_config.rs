@@ -4,7 +4,7 @@ use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::ErrorCode;
 use millrace_types::acl::ResourceType;
 
-use super::edit::{Configs, changed, invalid, names};
+use super::edit::{Configs, changed, invalid};
 use crate::command::ConfigOperation;
 use crate::config::{BrokerConfig, Share, check_queue_limits, derived, group_key, is_queue_key};
 use crate::entry::Change;
@@ -110,7 +110,7 @@ pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperati
     let mut new = changed(&old, operation, group_key)?;
     let mut marked = derived::keys(&new);
     new.remove(derived::ENTRY);
-    for key in derived::keys(current).into_iter().filter(|key| !names(operation, key)) {
+    for key in derived::keys(current).into_iter().filter(|key| !operation.names(key)) {
         new.extend(old.remove_entry(&key));
         marked.insert(key);
     }

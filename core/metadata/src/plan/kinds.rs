@@ -142,7 +142,7 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
             (ErrorCode::InvalidPartitions, "clients would send a key to another partition, where a held lock is free")
         }
         Request::Delete if topic.name.ends_with(LOCKS) && !topic.is_mirror() => {
-            (ErrorCode::PolicyViolation, "the next lock would create it anew, and give earlier tokens again")
+            (ErrorCode::PolicyViolation, "the next lock would create it anew, with all held locks free")
         }
         Request::Inherit { compacts: false } if old.compact && inherits_policy(topic) => {
             let text = format!("Topic '{}' is a store: {UNREADABLE}. Set its own cleanup.policy first.", topic.name);

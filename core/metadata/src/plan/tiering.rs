@@ -102,7 +102,7 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
 
 /// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
 /// had them after its last restore point, and their numbers must not repeat (rule B21). Nor must the ids of
-/// a deleted `_schemas`.
+/// a deleted `_schemas`, or the tokens of a deleted store.
 #[mutation(RepeatNumbersOfLostTopic => planned)]
 pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> CommandPlan {
     let restored = image.tiering().generation;
@@ -111,7 +111,8 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> Com
         let numbered = entry.changes.iter().filter_map(|change| match change {
             Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, of_schemas)),
             Change::CreateTopic(topic) => {
-                CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides).then_some((topic.id, restored))
+                let generation = image.membership().store_generation(&topic.name).min(MAX_GENERATION).max(restored);
+                CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides).then_some((topic.id, generation))
             }
             _ => None,
         });

@@ -2,7 +2,7 @@
 
 use millrace_mutation::mutation;
 
-use super::edit::{Configs, changed, names};
+use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
@@ -20,12 +20,12 @@ pub(super) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) 
     let mut new = changed(&old, operation, topic_key)?;
     let mut marked = derived::keys(&topic.overrides);
     // A tool that replaces all settings by those of its file may know nothing of the queues.
-    if !names(operation, QUEUE_NAMES.name) && !new.contains_key(QUEUE_NAMES.name) {
+    if !operation.names(QUEUE_NAMES.name) && !new.contains_key(QUEUE_NAMES.name) {
         new.extend(old.remove_entry(QUEUE_NAMES.name));
         marked.extend((!topic.is_mirror()).then(|| QUEUE_NAMES.name.to_owned()));
     }
     for (key, value) in old {
-        if marked.contains(&key) && !names(operation, &key) {
+        if marked.contains(&key) && !operation.names(&key) {
             if stays(image, topic, &new, &key) {
                 new.insert(key, value);
             } else {
@@ -34,7 +34,7 @@ pub(super) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) 
         }
     }
     // The source decides which keys of a mirror are set.
-    marked.retain(|key| topic.is_mirror() || !names(operation, key));
+    marked.retain(|key| topic.is_mirror() || !operation.names(key));
     marked.extend(derived::keys(&new));
     if marked.contains(QUEUE_NAMES.name) && !has_queues(&new) {
         new.remove(QUEUE_NAMES.name);

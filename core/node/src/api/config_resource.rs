@@ -60,8 +60,8 @@ pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome
 
 /// Prepares `change` for the metadata core, and adds the room that it needs to `reserved`.
 pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut Reserved) -> Outcome<ResourceChange> {
-    if let Some(key) = named_keys(&change.operation).into_iter().find(|key| key.as_str() == derived::ENTRY) {
-        return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {key}")));
+    if change.operation.names(derived::ENTRY) {
+        return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {}", derived::ENTRY)));
     }
     let change = sign_dead_letters(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
@@ -72,20 +72,12 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
     Ok(change)
 }
 
-fn named_keys(operation: &ConfigOperation) -> Vec<&String> {
-    match operation {
-        ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
-        ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
-    }
-}
-
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
 fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
-    let keys = named_keys(&change.operation);
-    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == DEAD_LETTER_USER.name);
-    let is_of_dead_letters =
-        matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(DEAD_LETTER_KEYS));
+    let names_user = cx.viewer().is_none() && change.operation.names(DEAD_LETTER_USER.name);
+    let is_of_dead_letters = matches!(change.resource, ConfigResource::Group(_))
+        && change.operation.names_any(|key| key.starts_with(DEAD_LETTER_KEYS));
     if is_of_dead_letters && !names_user {
         let Some(principal) = cx.stored_principal() else {
             let text = "An ACL names a group, and brokers of earlier releases cannot check dead letters against it. \

@@ -37,7 +37,6 @@ impl Promotions for FrontState {
 
     fn has_copied_since(&self, time: Timestamp) -> bool {
         let image = self.directory.image();
-        let mut adopted = image.unsorted_topics().filter_map(|topic| topic.adopted.as_ref());
-        image.imported_ids().is_some() && adopted.any(|one| one.promotion.is_some() && one.level_at > time)
+        image.imported_ids().is_some() && image.promoted_level_at().is_some_and(|at| at > time)
     }
 }

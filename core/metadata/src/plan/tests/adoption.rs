@@ -57,6 +57,7 @@ impl Cluster {
         let (now, again) = (&self.image, reloaded(&self.image, self.image.local().clone()));
         assert!(now.topics().eq(again.topics()) && now.security == again.security);
         assert_eq!((&now.adoption, &now.by_source_id), (&again.adoption, &again.by_source_id));
+        assert_eq!(now.promoted_level_at(), again.promoted_level_at());
         match result {
             CommandResult::Adoption(refused) if refused.is_empty() => Ok(now.epoch() > epoch),
             other => Err(format!("{other:?}")),
@@ -211,10 +212,12 @@ fn a_promotion_is_final() {
     assert_eq!([101, 100].map(|at| cluster.adopt(Adopt::Level(vec![(id, at)])).unwrap()), [true, false]);
     assert!(cluster.adopt(Adopt::Promote(vec![id], Promotion::Checked)).unwrap_err().contains("m-0 has stopped"));
     assert!(cluster.adopt(Adopt::Promote(vec![id, own], Promotion::Forced)).is_err());
+    assert_eq!(cluster.image.promoted_level_at(), None);
     assert_eq!(cluster.adopt(Adopt::Promote(vec![id], Promotion::Forced)), Ok(true));
     assert_eq!(cluster.named("m").settings.origin, Origin::Promoted);
     assert_eq!((cluster.adopt(stop(1, 4)), cluster.mirror(source("m", 9, ""))), (Ok(false), Ok(false)));
     set(&mut cluster, "m", "retention.ms=1").unwrap();
+    assert_eq!(cluster.image.promoted_level_at(), Some(101));
     cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(public)] }));
     assert_eq!((cluster.mirror(source("m", 2, "")), cluster.image.topic("m")), (Ok(false), None));
 }

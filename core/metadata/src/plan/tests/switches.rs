@@ -146,6 +146,32 @@ fn each_new_topic_of_the_registry_begins_in_a_later_generation() {
     }
 }
 
+/// Creates and deletes a store, with a restart from a snapshot. Returns its first generation.
+fn use_store(cluster: &mut Cluster, name: &str) -> u32 {
+    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    cluster.create_one(NewTopic { configs, ..topic(name, 1, 1) }).unwrap();
+    let generation = cluster.image.topic(name).unwrap().first_generation;
+    cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.to_owned())] }));
+    cluster.image = start(cluster, 1, "");
+    generation
+}
+
+#[test]
+fn a_store_begins_above_a_deleted_one_of_its_name() {
+    let mut cluster = upgraded(1, "");
+    assert_eq!(["s", "s"].map(|name| use_store(&mut cluster, name)), [0, 0]);
+    let mut cluster = finalized(1, "");
+    assert_eq!(["s", "other", "s", "s"].map(|name| use_store(&mut cluster, name)), [0, 0, 2, 4]);
+    assert_eq!((0..20).map(|_| use_store(&mut cluster, "s")).max(), Some(32));
+}
+
+#[test]
+fn the_tokens_of_a_deleted_store_are_noticed() {
+    let rule = (Mutation::RepeatTokensOfDeletedStore, a_store_begins_above_a_deleted_one_of_its_name as fn());
+    assert_noticed("the_tokens_of_a_deleted_store_are_noticed", &[rule]);
+}
+
 #[test]
 fn a_rolling_restart_secures_a_cluster_without_a_lock_out() {
     let mut cluster = finalized(3, "");
