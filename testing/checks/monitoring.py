@@ -75,6 +75,7 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "PartitionsRefuseWrites": flag("partitions_under_min_in_sync", BLIP),
     "PartitionsUnderReplicated": flag("partitions_under_replicated", "0x55 1x4"),
     "UncleanRecovery": event("unclean_recovery_total"),
+    "TransactionOutcomeLost": event("hanging_transactions_aborted_total"),
     "RecordsSetAside": flag("set_aside_files"),
     "PeerUnreachable": ([{'peer_up{broker="2"}': ZERO}], [{'peer_up{broker="2"}': "1x55 0x4"}]),
     "PeerRefused": ([{REFUSED % "cloned": RISES}], [{REFUSED % "cloned": ONE}, {REFUSED % "removed": RISES}]),

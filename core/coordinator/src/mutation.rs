@@ -44,6 +44,8 @@ pub enum Mutation {
     RestartTimeoutAtLoad,
     /// Transactions T15: a coordinator takes a transaction that has lost its marker for the ongoing one.
     OverlookLostMarker,
+    /// Transactions T4: after skipped epochs, the marker of an earlier decision looks like that of a new one.
+    RepeatDecisionAfterLeap,
     /// Share groups D1: acknowledgements and locks are not written to the log.
     KeepDeliveryInMemory,
     /// Share groups D2: a member may acknowledge a record that is not locked for it.
@@ -76,6 +78,8 @@ pub enum Mutation {
     DropDeadJob,
     /// Queues Q1: a job is finished although the append of its dead letter has failed.
     TrustFailedDeadLetter,
+    /// Queues Q20: a dead letter is written to a topic whose deletion has passed the guard.
+    WriteDeadLetterDuringDeletion,
     /// Queues Q3: a released job is delivered again at once.
     RetryAtOnce,
     /// Queues Q4: a delayed job is delivered together with the first due one of its page.

@@ -122,6 +122,7 @@ impl Host {
         self.epoch += 1;
         let shard = TransactionShard::new(self.config.clone(), self.epoch, Arc::clone(&self.ids) as _);
         let previous = std::mem::replace(&mut self.shard, shard);
+        self.shard.replay_epoch(1);
         (self.loaded_at, self.uncommitted, self.held) = (self.log.len(), Vec::new(), VecDeque::new());
         for (offset, record) in (0..).zip(&self.log).filter_map(|(at, one)| Some((at, one.as_ref()?))) {
             self.shard.replay(offset, &record.key, record.value.as_deref()).unwrap();

@@ -217,6 +217,7 @@ impl<S: Shard> Load<S> {
         self.bytes += batches.len() as u64;
         for walked in Walk::new(batches) {
             let (header, batch) = (&walked.header, batches.slice(walked.position..walked.end()));
+            self.shard.replay_epoch(header.leader_epoch);
             if !header.is_control() {
                 match RecordIter::new(&batch) {
                     Ok(records) => records.for_each(|record| self.replay_record(header, record)),

@@ -48,6 +48,9 @@ pub trait Shard: Debug + Sized {
     /// Takes over what the log does not store from the previous shard, if this broker has remained the leader.
     fn inherit(&mut self, _previous: &mut Self) {}
 
+    /// Names the leader epoch in which the next replayed records were written.
+    fn replay_epoch(&mut self, _epoch: LeaderEpoch) {}
+
     /// Applies a record of the log.
     ///
     /// # Errors

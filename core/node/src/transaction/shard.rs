@@ -68,6 +68,10 @@ impl Shard for TransactionShard {
         Self::inherit(self, previous);
     }
 
+    fn replay_epoch(&mut self, epoch: LeaderEpoch) {
+        Self::replay_epoch(self, epoch);
+    }
+
     fn replay(&mut self, record: &Record) -> Result<(), impl Display> {
         Self::replay(self, record.offset, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::TransactionOutcome::Commit;
-use millrace_types::{ErrorCode, Marker, MarkerSpan, Now, Offset};
+use millrace_types::{ErrorCode, LeaderEpoch, Marker, MarkerSpan, Now, Offset, SKIPPED_EPOCHS};
 
 use super::TransactionShard;
 use super::due::Timer;
@@ -53,7 +53,7 @@ impl TransactionShard {
             && let Some(offset) = self.undecided.front().and_then(|(serial, _)| self.committed_offset(*serial))
         {
             if let Some((_, id)) = self.undecided.pop_front() {
-                self.begin_markers(&id, offset);
+                self.begin_markers(&id, offset, self.coordinator_epoch);
             }
         }
     }
@@ -69,14 +69,14 @@ impl TransactionShard {
     }
 
     /// Queues a marker for each partition of the transaction whose `Prepare` record is at `decided_at`.
-    pub(super) fn begin_markers(&mut self, id: &Arc<str>, decided_at: Offset) {
+    pub(super) fn begin_markers(&mut self, id: &Arc<str>, decided_at: Offset, decided_in: LeaderEpoch) {
         let Some(stored) = self.entries.get(id) else { return };
         let TransactionState::Prepare(outcome) = stored.state else { return };
         let marker = Marker {
             producer: stored.producer,
             outcome,
             flow: stored.flow,
-            coordinator_epoch: self.coordinator_epoch,
+            coordinator_epoch: marker_epoch(self.coordinator_epoch, decided_in),
             decided_at: Some((Offset::from(stored.cluster) << Marker::OFFSET_BITS) | decided_at),
         };
         for partition in &stored.partitions {
@@ -88,7 +88,11 @@ impl TransactionShard {
 
     /// Handles the result of a marker. `Ok` means that the marker is committed, or that its topic is deleted.
     pub fn on_marker(&mut self, now: Now, token: u64, result: Result<Option<MarkerSpan>, ErrorCode>, out: &mut Out) {
-        let Some(delivery) = self.markers.answered(token) else { return };
+        let Some(mut delivery) = self.markers.answered(token) else { return };
+        if matches!(result, Err(ErrorCode::TransactionCoordinatorFenced)) {
+            // The partition would refuse a lowered epoch forever.
+            delivery.marker.coordinator_epoch = self.coordinator_epoch;
+        }
         if let Ok(span) = result {
             let key = (delivery.marker.producer.id, delivery.partition.clone());
             self.note_marker(now, &delivery.id, key, span, delivery.marker.outcome, out);
@@ -138,6 +142,13 @@ impl TransactionShard {
             self.serve(now, waiting, out);
         }
     }
+}
+
+/// The coordinator epoch for the markers of a decision. Partitions compare no offsets across skipped epochs, but an
+/// earlier decision must be compared: its marker could end a later transaction that this log has lost (transactions T4).
+#[mutation(RepeatDecisionAfterLeap => own)]
+fn marker_epoch(own: LeaderEpoch, decided_in: LeaderEpoch) -> LeaderEpoch {
+    LeaderEpoch::try_from(i64::from(decided_in) + SKIPPED_EPOCHS - 1).map_or(own, |last| last.min(own))
 }
 
 /// Whether a marker that failed with `error` must be sent again. Without its marker, a partition's last stable offset

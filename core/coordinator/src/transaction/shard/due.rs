@@ -61,8 +61,8 @@ impl TransactionShard {
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.schedule(now, &id);
         }
-        for (id, offset) in std::mem::take(&mut self.replayed_decisions) {
-            self.begin_markers(&id, offset);
+        for (id, (offset, epoch)) in std::mem::take(&mut self.replayed_decisions) {
+            self.begin_markers(&id, offset, epoch);
             self.complete(now, &id, out);
         }
     }

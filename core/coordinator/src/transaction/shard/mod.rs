@@ -6,6 +6,7 @@ mod folding;
 mod histories;
 mod imports;
 mod memory;
+mod replay;
 mod requests;
 mod views;
 
@@ -21,10 +22,9 @@ use super::markers::Markers;
 use super::request::NamedPartition;
 use super::state::TransactionState;
 use super::stored::TransactionMetadata;
-use super::{Out, history, record};
+use super::{Out, record};
 use crate::connections::Connections;
 use crate::outcome::Record;
-use crate::record::FormatError;
 use crate::timers::Timers;
 use due::{ParkedRequest, Timer};
 
@@ -50,8 +50,10 @@ pub struct TransactionShard {
     series: folding::Series,
     /// The `Prepare` records that are not committed yet, each with its serial number.
     undecided: VecDeque<(u64, Arc<str>)>,
-    /// The offsets of the `Prepare` records that the replay has found. Empty once the shard is loaded.
-    replayed_decisions: BTreeMap<Arc<str>, Offset>,
+    /// The offsets and epochs of the `Prepare` records that the replay has found. Empty once the shard is loaded.
+    replayed_decisions: BTreeMap<Arc<str>, (Offset, LeaderEpoch)>,
+    /// The leader epoch of the records that are being replayed.
+    replayed_epoch: LeaderEpoch,
     /// The number of records that the shard has returned.
     written: u64,
     /// The number of those records that are committed, and the offset after the last of them.
@@ -86,6 +88,7 @@ impl TransactionShard {
             series: folding::Series::default(),
             undecided: VecDeque::new(),
             replayed_decisions: BTreeMap::new(),
+            replayed_epoch: coordinator_epoch,
             written: 0,
             committed: (0, 0),
             paused_until: None,
@@ -98,25 +101,6 @@ impl TransactionShard {
     /// Takes over the clients' connections from the shard that ran on this broker until a reload.
     pub fn inherit(&mut self, previous: &mut Self) {
         self.connections = std::mem::take(&mut previous.connections);
-    }
-
-    /// Applies the record at `offset` of the log. Only the last record of a key matters, so the log may be compacted.
-    ///
-    /// # Errors
-    /// When the record is not in Kafka's format. The shard does not change then.
-    pub fn replay(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), FormatError> {
-        if let Some(key) = history::decode_key(key)? {
-            return self.histories.replay(key, value);
-        }
-        let id = record::decode_key(key)?;
-        let stored = value.map(record::decode_value).transpose()?;
-        if stored.as_ref().is_some_and(|stored| matches!(stored.state, TransactionState::Prepare(_))) {
-            self.replayed_decisions.insert(Arc::clone(&id), offset);
-        } else {
-            self.replayed_decisions.remove(&id);
-        }
-        self.apply(&id, stored);
-        Ok(())
     }
 
     /// Changes the state of `id`, and returns its record in `out`.

@@ -23,6 +23,31 @@ fn markers_wait_for_the_decision_and_name_its_offset() {
 }
 
 #[test]
+fn a_decision_from_before_skipped_epochs_stays_comparable() {
+    let epochs = |sent: &[MarkerToSend]| sent.iter().map(|one| one.marker.coordinator_epoch).collect::<Vec<_>>();
+    let mut host = Host::new();
+    let producer = host.begin(V1);
+    host.producer(end(producer, Commit, V1, 1));
+    host.epoch = 4_999;
+    host.fail_over();
+    let markers = host.markers();
+    assert_eq!(epochs(&markers), [1_024, 1_024]);
+    host.answer_marker(markers[0].token, Err(ErrorCode::InvalidProducerEpoch));
+    host.answer_marker(markers[1].token, Err(ErrorCode::TransactionCoordinatorFenced));
+    host.advance(100);
+    assert_eq!(epochs(&host.write_markers()), [5_000]);
+    let producer = host.begin(V1);
+    host.producer(end(producer, Commit, V1, 1));
+    assert_eq!(epochs(&host.markers()), [5_000, 5_000], "a new decision may have the offset of a lost one");
+}
+
+#[test]
+fn a_decision_that_looks_new_is_noticed() {
+    let rule = (Mutation::RepeatDecisionAfterLeap, a_decision_from_before_skipped_epochs_stays_comparable as fn());
+    assert_noticed("a_decision_that_looks_new_is_noticed", &[rule]);
+}
+
+#[test]
 fn the_next_transaction_waits_for_all_markers_but_not_for_ever() {
     let mut host = Host::new();
     let producer = host.begin(V1);
