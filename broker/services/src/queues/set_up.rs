@@ -17,6 +17,7 @@ use millrace_metadata::membership::Feature;
 use millrace_metadata::{ConfigOperationKind, ConfigResource, Image};
 use millrace_node::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
 use millrace_node::group::JobCounts;
+use millrace_pools::Kind;
 use millrace_protocol::crc32c;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
@@ -25,6 +26,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::bind::{self, is_bound};
 use super::describe::{Queue, counts, dead_letter_topic_name, describe_queue};
+use super::stalls;
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::configs::{alter_group, alter_topic, plain};
@@ -248,10 +250,13 @@ impl NewQueue {
     }
 }
 
+fn is_ordered(image: &Image, id: &str) -> bool {
+    image.group_configs().get(id).and_then(|own| own.get(SHARE_ORDERING.name)).is_some_and(|it| it == "key")
+}
+
 /// Refuses to begin an order by key in a compacted topic, which keeps only the last job of each key.
 fn check_order(image: &Image, id: &str, name: &str, wanted: &NewQueue) -> Result<(), ServiceError> {
-    let had = image.group_configs().get(id).and_then(|own| own.get(SHARE_ORDERING.name)).is_some_and(|it| it == "key");
-    let begins = !had && wanted.value(SHARE_ORDERING.name).map_or(wanted.ordered, |it| it == "key");
+    let begins = !is_ordered(image, id) && wanted.value(SHARE_ORDERING.name).map_or(wanted.ordered, |it| it == "key");
     let compacts = image.topic(name).is_some_and(|topic| topic.settings.compact);
     if begins && !wanted.force && wanted.value(CLEANUP_POLICY.name).map_or(compacts, |it| it.contains("compact")) {
         return Err(ServiceError::bad(&format!("topic {name} {COMPACTED}; choose another topic, or add --force")));
@@ -282,6 +287,11 @@ async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, re
             "The {waiting} record(s) in topic {name} will run as jobs, also those that a deleted queue has finished. \
              `millrace queue purge {id}` removes them."
         ));
+    }
+    if topic.settings.is_scheduled && is_ordered(&image, id) && (read.is_empty() || !is_ordered(before, id)) {
+        // Records that no broker has read count as waiting, but may be delayed.
+        let delayed: i64 = queue.partitions.iter().filter(|it| it.topic == name).map(|it| it.jobs.delayed).sum();
+        found.extend(stalls::crowded(name, waiting + delayed, caller.node.pools.get(Kind::Delayed).size()));
     }
     if !read.is_empty() && takes_all(&image) && !takes_all(before) {
         let wanted = Partitions::from([(name.to_owned(), (0..topic.partition_count()).collect())]);

@@ -5,13 +5,16 @@ mod tests;
 
 use std::time::Duration;
 
-use millrace_node::group::DelayCapacity;
+use millrace_node::group::{Backlog, DelayCapacity};
 use millrace_types::Timestamp;
 
 use crate::lag::jobs::{PartitionJobs, QueueJobs};
 
 /// A due job that has waited for this many seconds is late.
 const LATE: f64 = 30.0;
+
+const WITHOUT_ORDER: &str = "A queue without order needs far less: `millrace queue alter` with `--set \
+                             share.ordering=none --force` ends the order.";
 
 /// The facts about a queue that come from the metadata.
 #[derive(Debug, Default)]
@@ -88,6 +91,16 @@ fn lateness(facts: &Facts, it: &PartitionJobs) -> Option<u64> {
     it.lag(facts.now).seconds.filter(|seconds| is_offered && *seconds >= LATE).map(|seconds| seconds as u64)
 }
 
+/// Returns `count` with the noun, as in "1 job" and "2 jobs".
+fn jobs(count: i64) -> String {
+    format!("{count} {}", form(count, "job", "jobs"))
+}
+
+/// Returns the words that agree with `count`.
+const fn form(count: i64, one: &'static str, several: &'static str) -> &'static str {
+    if count == 1 { one } else { several }
+}
+
 fn no_leader(_: &Facts, it: &PartitionJobs) -> Option<String> {
     it.backlog.is_none().then(|| {
         format!(
@@ -105,16 +118,21 @@ fn refused_producers(_: &Facts, it: &PartitionJobs) -> Option<String> {
 fn lost_jobs(_: &Facts, it: &PartitionJobs) -> Option<String> {
     (it.lost() > 0).then(|| {
         format!(
-            "Up to {} jobs of {it} are lost: their records were deleted before they were finished. Send them again, \
-             or restore the topic. Once the queue is empty, a purge clears this count.",
-            it.lost()
+            "Up to {} of {it} {} again, or restore the topic. Once the queue is empty, a purge clears this count.",
+            jobs(it.lost()),
+            form(
+                it.lost(),
+                "is lost: its record was deleted before it was finished. Send it",
+                "are lost: their records were deleted before they were finished. Send them"
+            )
         )
     })
 }
 
 fn waiting_letters(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let counts = it.counts.as_ref()?;
-    Some(format!("{} jobs of {it} wait for their dead letters. {}", counts.dead, counts.problem.as_ref()?))
+    let wait = form(counts.dead, "waits for its dead letter", "wait for their dead letters");
+    Some(format!("{} of {it} {wait}. {}", jobs(counts.dead), counts.problem.as_ref()?))
 }
 
 fn no_memory(_: &Facts, it: &PartitionJobs) -> Option<String> {
@@ -126,7 +144,25 @@ fn no_memory(_: &Facts, it: &PartitionJobs) -> Option<String> {
             format!("The jobs of {it} from offset {} on may wait, and it takes no more", counts.next)
         }
     };
-    Some(effect + ", because the coordinator lacks memory for delayed jobs. Raise memory.budget.bytes.")
+    let text = effect + ", because the coordinator lacks memory for delayed jobs. Raise memory.budget.bytes.";
+    let is_full = counts.room == DelayCapacity::Full;
+    Some(if is_full {
+        format!("{text} Otherwise it goes on as its delayed jobs become due. {WITHOUT_ORDER}")
+    } else {
+        text
+    })
+}
+
+/// Warns if an ordered queue may be unable to keep the `records` of the scheduled topic `name` in `pool` bytes.
+pub(super) fn crowded(name: &str, records: i64, pool: usize) -> Option<String> {
+    let needed = Backlog::delay_bytes(records, records, true);
+    (needed > i64::try_from(pool).unwrap_or(i64::MAX)).then(|| {
+        format!(
+            "Up to {records} jobs in topic {name} are delayed. With order by key they need {needed} bytes of the pool \
+             delayed_jobs, which has {pool}. All jobs behind those that fit, even due ones, wait until earlier ones \
+             are due. Raise memory.budget.bytes. {WITHOUT_ORDER}"
+        )
+    })
 }
 
 fn unreadable(_: &Facts, it: &PartitionJobs) -> Option<String> {
@@ -151,12 +187,14 @@ fn open_transaction(facts: &Facts, it: &PartitionJobs) -> Option<String> {
 }
 
 fn no_worker(facts: &Facts, it: &PartitionJobs) -> Option<String> {
-    let jobs = it.waiting().unwrap_or(0) + it.count(|counts| counts.retrying);
+    let waiting = it.waiting().unwrap_or(0) + it.count(|counts| counts.retrying);
     let is_deserted = facts.knows_workers && it.count(|counts| counts.workers + counts.running) == 0;
-    (jobs > 0 && is_deserted && facts.mirror.is_none()).then(|| {
+    (waiting > 0 && is_deserted && facts.mirror.is_none()).then(|| {
         format!(
-            "{jobs} jobs of {it} wait, and no worker reads it. Start a share consumer in this group, or run \
+            "{} of {it} {}, and no worker reads it. Start a share consumer in this group, or run \
              `millrace queue work {} -- COMMAND`.",
+            jobs(waiting),
+            form(waiting, "waits", "wait"),
             facts.id
         )
     })
@@ -166,8 +204,11 @@ fn expired_locks(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let expired = it.count(|counts| counts.expired_locks);
     (expired > 0).then(|| {
         format!(
-            "The locks of {expired} jobs of {it} have expired lately, so these may run again. Look for workers that \
-             crash or hang. For slow jobs, raise share.record.lock.duration.ms and share.worker.max.lock.ms."
+            "The {} of {} of {it} {} may run again. Look for workers that \
+             crash or hang. For slow jobs, raise share.record.lock.duration.ms and share.worker.max.lock.ms.",
+            form(expired, "lock", "locks"),
+            jobs(expired),
+            form(expired, "has expired lately, so it", "have expired lately, so these")
         )
     })
 }
@@ -188,7 +229,7 @@ fn no_place_in_flight(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let is_stuck = counts.idle_workers > 0 || counts.running < counts.blocked + counts.retrying + counts.dead;
     (counts.is_full && counts.free == 0 && is_stuck).then(|| {
         format!(
-            "Later jobs of {it} wait, because share.partition.max.record.locks is reached: {} jobs are running, {} \
+            "Later jobs of {it} wait, because share.partition.max.record.locks is reached: {} running, {} \
              retrying, {} behind their keys, and {} without a letter. Raise it if most are running, and otherwise \
              memory.budget.bytes.",
             counts.running, counts.retrying, counts.blocked, counts.dead
@@ -200,9 +241,11 @@ fn busy_key(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let counts = it.counts.as_ref()?;
     (counts.blocked > 0 && counts.free == 0 && counts.idle_workers > 0).then(|| {
         format!(
-            "{} jobs of {it} wait for an earlier job of their key, which runs, retries or is delayed. Finish that \
+            "{} of {it} {} for an earlier job of {} key, which runs, retries or is delayed. Finish that \
              job, or spread the jobs over more keys. Give delayed jobs keys of their own.",
-            counts.blocked
+            jobs(counts.blocked),
+            form(counts.blocked, "waits", "wait"),
+            form(counts.blocked, "its", "their")
         )
     })
 }
@@ -211,8 +254,10 @@ fn back_off(facts: &Facts, it: &PartitionJobs) -> Option<String> {
     let retrying = it.count(|counts| counts.retrying);
     (retrying > 0).then(|| {
         format!(
-            "{retrying} jobs of {it} have failed, and wait for a retry. Once the cause is fixed, `millrace queue \
-             retry {}` ends their back-off.",
+            "{} of {it} {} for a retry. Once the cause is fixed, `millrace queue \
+             retry {}` ends the back-off.",
+            jobs(retrying),
+            form(retrying, "has failed, and waits", "have failed, and wait"),
             facts.id
         )
     })

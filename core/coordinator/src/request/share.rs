@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::TopicPartitions;
 use crate::state::SharePosition;
@@ -93,6 +93,9 @@ pub enum ShareCall {
     },
     /// Counts the jobs of each partition. The answer is [`ShareResponse::Jobs`](crate::ShareResponse::Jobs).
     CountJobs,
+    /// Holds back the dead letters for this topic, which is about to be deleted, and answers like [`Self::CountJobs`].
+    /// The hold also begins if the group does not exist.
+    HoldDeadLetters(TopicId),
     /// Handles the jobs of a worker that is no member. The answer is a [`LeaseAnswer`](crate::LeaseAnswer).
     Lease(LeaseCall),
     /// Removes unfinished jobs, and answers like [`Self::CountJobs`]. With order by key, running jobs stay.

@@ -125,14 +125,14 @@ pub struct ReadPlan {
     /// Whether a job waits for an acknowledgement of this member.
     pub awaits_member: bool,
     /// A number up to 7 that stands for [`Self::max_wait`].
-    pub patience: u8,
+    pub wait_exponent: u8,
 }
 
 impl ReadPlan {
     /// How long the fetch may wait for records. `None` leaves that to the leader.
     #[must_use]
     pub fn max_wait(&self) -> Option<Duration> {
-        (self.patience > 0).then(|| Duration::from_millis(2 << self.patience.min(7)))
+        (self.wait_exponent > 0).then(|| Duration::from_millis(2 << self.wait_exponent.min(7)))
     }
 }
 

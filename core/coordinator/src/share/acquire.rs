@@ -28,8 +28,8 @@ pub(super) struct FetchLimit {
     /// In a queue: `wanted` at the start of the call, and the only partition that may deliver.
     pub(super) granted: i64,
     pub(super) turn: Option<TopicPartition>,
-    /// The value for [`ReadPlan::patience`](crate::ReadPlan::patience).
-    pub(super) patience: u8,
+    /// The value for [`ReadPlan::wait_exponent`](crate::ReadPlan::wait_exponent).
+    pub(super) wait_exponent: u8,
 }
 
 /// The number of failed deliveries from which a record is suspect.

@@ -170,6 +170,7 @@ impl ShareGroup {
                         rules.instant_of(*due, settings.max_backoff.max(settings.backoff).max(settings.lock_duration));
                 }
             }
+            delivery.find_held_jobs(&rules);
             // A crash can cut a removal of many pages short.
             delivery.queue.delayed.truncate(delivery.next);
             delivery.queue.parked.truncate(delivery.next);

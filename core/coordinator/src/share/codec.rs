@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{BrokerId, ErrorCode, Offset};
+use millrace_types::{BrokerId, ErrorCode, Offset, TopicId};
 
 use super::record::{read_epochs, read_nonces, write_epochs, write_nonces};
 use crate::record::flexible::{decode_tagged, decode_tags, encode_tagged, read_all, read_partition, write_partition};
@@ -28,6 +28,7 @@ const COUNT_JOBS: i8 = 5;
 const PURGE: i8 = 6;
 const RETRY_NOW: i8 = 7;
 const LEASE: i8 = 10;
+const HOLD_DEAD_LETTERS: i8 = 11;
 
 /// The flags of an exchange with an origin.
 const REPEAT: i8 = 1;
@@ -73,6 +74,7 @@ impl ShareCall {
                 writer.three_tags(first, partitions.iter().any(has_queue_fields).then_some(queues), nonces);
             }
             Self::CountJobs => write_command(writer, COUNT_JOBS, |_| {}),
+            Self::HoldDeadLetters(topic) => write_command(writer, HOLD_DEAD_LETTERS, |writer| writer.uuid(topic.0)),
             Self::Lease(call) => write_command(writer, LEASE, |writer| call.write(writer)),
             Self::RetryNow => write_command(writer, RETRY_NOW, |_| {}),
             Self::Purge { ends, epochs } => write_command(writer, PURGE, |writer| {
@@ -116,6 +118,7 @@ impl ShareCall {
                     partitions: read_all(reader, 49, "partitions", read_exchange)?,
                 }),
                 COUNT_JOBS => Ok(Self::CountJobs),
+                HOLD_DEAD_LETTERS => Ok(Self::HoldDeadLetters(TopicId(reader.uuid("topicId")?))),
                 LEASE => LeaseCall::read(reader).map(Self::Lease),
                 RETRY_NOW => Ok(Self::RetryNow),
                 PURGE => read_purge(reader),
@@ -299,7 +302,7 @@ impl ShareAnswer {
 fn write_plan(writer: &mut Writer, plan: Option<&ReadPlan>) {
     let Some(plan) = plan else { return writer.int8(-1) };
     let flags = i8::from(plan.needs_keys) | ((plan.room as i8) << 1) | (i8::from(plan.awaits_member) << 3);
-    writer.int8(flags | (plan.patience.min(7).cast_signed() << 4));
+    writer.int8(flags | (plan.wait_exponent.min(7).cast_signed() << 4));
     writer.int64(plan.inspect_from);
     write_ranges(writer, &plan.ranges);
 }
@@ -310,8 +313,8 @@ fn read_plan(reader: &mut Reader<'_>) -> Result<Option<ReadPlan>, FormatError> {
         return Ok(None);
     }
     let (inspect_from, ranges) = (reader.int64("inspectFrom")?, read_ranges(reader)?);
-    let (needs_keys, awaits_member, patience) = (flags & 1 != 0, flags & 8 != 0, flags.cast_unsigned() >> 4);
-    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member, patience }))
+    let (needs_keys, awaits_member, wait_exponent) = (flags & 1 != 0, flags & 8 != 0, flags.cast_unsigned() >> 4);
+    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member, wait_exponent }))
 }
 
 impl JobCounts {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicId, TopicPartition};
 
 use super::delivery::{Cause, Delivery, Offsets, RecordRun, RecordState};
 use super::parked::Awaits;
@@ -27,6 +27,11 @@ const MAX_DEAD_LETTERS: usize = 500;
 /// The pauses after a failure that passes by itself, and after one that needs an operator.
 const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// How long a topic gets no dead letters once its deletion is announced. The guard's check may take 6 s of this, and
+/// the metadata's decision 10 s.
+const HOLD: Duration = Duration::from_secs(30);
+/// The most topics for which a shard holds back dead letters.
+const MAX_HOLDS: usize = 4_096;
 
 /// A call of a coordinator to the leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +75,8 @@ pub(super) struct DeadLetterWriter {
     /// The calls without an answer. An append has the offsets of its jobs.
     calls: BTreeMap<u64, (Sender, Option<Vec<Offset>>)>,
     last_token: u64,
+    /// The topics that are about to be deleted, each with the end of its hold.
+    holds: BTreeMap<TopicId, Instant>,
 }
 
 impl DeadLetterWriter {
@@ -83,6 +90,20 @@ impl DeadLetterWriter {
     /// Ends the pause of `sender`.
     pub(super) fn resume(&mut self, sender: Sender) {
         self.ready.push_back(sender);
+    }
+
+    /// Holds back the dead letters for `topic`. Returns false if there are too many holds.
+    pub(super) fn hold(&mut self, topic: TopicId, now: Instant) -> bool {
+        self.holds.retain(|_, end| now < *end);
+        let has_room = self.holds.len() < MAX_HOLDS || self.holds.contains_key(&topic);
+        self.holds.extend(has_room.then_some((topic, now.after(HOLD))));
+        has_room
+    }
+
+    /// A dead letter that follows the guard's check would be deleted with its topic (queues Q20).
+    #[mutation(WriteDeadLetterDuringDeletion => false)]
+    fn is_held(&self, topic: TopicId, now: Instant) -> bool {
+        self.holds.get(&topic).is_some_and(|end| now < *end)
     }
 
     fn begin(&mut self, sender: Sender, offsets: Option<Vec<Offset>>) -> u64 {
@@ -185,6 +206,11 @@ impl ShareGroup {
         }
         self.set_problem(partition, dead_letters.problem);
         let Some((target, batch, offsets)) = dead_letters.batch else { return self.pause(partition, pause, work) };
+        if work.dead_letter_writer.is_held(target.topic, work.env.now.instant) {
+            let text = format!("Dead letters wait for up to {HOLD:?} after a request to delete their topic.");
+            self.set_problem(partition, Some(text.into()));
+            return self.pause(partition, LONG_PAUSE, work);
+        }
         if let Some(delivery) = self.partitions.get_mut(&partition).filter(|_| work.settings.is_queue) {
             // A late acceptance may have finished a job while its letter was composed.
             if !offsets.iter().all(|offset| awaits_letter(delivery, *offset)) {

@@ -26,6 +26,11 @@ const MAX_WAITS: usize = 10_000;
 impl ShareGroups {
     /// Handles a leader's call. The reply to a wait may be part of a later outcome.
     pub(crate) fn call(&mut self, token: u64, id: &str, call: ShareCall, env: &mut Env<'_>) {
+        if let ShareCall::HoldDeadLetters(topic) = &call
+            && !self.dead_letter_writer.hold(*topic, env.now.instant)
+        {
+            return env.out.reply(token, GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
+        }
         let handled = self.with_group(id, env, |group, work| match call {
             ShareCall::Exchange { member, origin, max_records, is_exact, closes, partitions } => {
                 let until = work.env.now.instant.after(work.settings.lock_duration);
@@ -39,7 +44,7 @@ impl ShareGroups {
                     delivery_limit: work.settings.delivery_limit,
                     granted: 0,
                     turn: None,
-                    patience: 0,
+                    wait_exponent: 0,
                 };
                 let answer = group.exchange(&partitions, origin, closes, demand, work);
                 work.env.out.reply(token, GroupResponse::Share(ShareResponse::Call(answer)));
@@ -47,7 +52,7 @@ impl ShareGroups {
             ShareCall::Wait { member, broker, timeout, seen } => {
                 group.wait((member, broker), Wait { token, seen }, timeout, work);
             }
-            ShareCall::CountJobs => group.count_jobs(token, work),
+            ShareCall::CountJobs | ShareCall::HoldDeadLetters(_) => group.count_jobs(token, work),
             ShareCall::Purge { ends, epochs } => group.purge(token, &ends, &epochs, work),
             ShareCall::Lease(call) => group.lease(token, &call, work),
             ShareCall::RetryNow => group.retry_now(token, work),
@@ -114,7 +119,8 @@ impl Delivery {
             demand.wanted += reserved;
         }
         // The leader would offer the free jobs again at once.
-        let is_refused = demand.patience > 0 && (yields || demand.granted == 0) && self.first_available().is_some();
+        let is_refused =
+            demand.wait_exponent > 0 && (yields || demand.granted == 0) && self.first_available().is_some();
         let withholds = is_refused || self.withholds(demand);
         result.position = if withholds { SharePosition::Withheld } else { self.position(rules) };
     }
@@ -178,7 +184,7 @@ impl ShareGroup {
                         || !rules.settings.backoff.is_zero()
                         || delivery.queue.delayed.len() > 0
                         || work.env.catalog.is_scheduled(request.partition.topic);
-                    result.plan = has_plan.then(|| delivery.plan(&lock.owner, demand.patience, &rules));
+                    result.plan = has_plan.then(|| delivery.plan(&lock.owner, demand.wait_exponent, &rules));
                 }
                 _ => {}
             }

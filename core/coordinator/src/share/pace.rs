@@ -208,12 +208,12 @@ impl ShareGroup {
         (demand.granted, demand.turn) = (demand.wanted, pace.turn.map(|(at, _)| at));
         if held > 0 {
             let wait = quiet.max(pace.turnaround) / 8;
-            demand.patience = u8::try_from((wait.as_millis() / 2).clamp(2, 128).ilog2()).unwrap_or(1);
+            demand.wait_exponent = u8::try_from((wait.as_millis() / 2).clamp(2, 128).ilog2()).unwrap_or(1);
         } else if demand.turn.is_some() {
-            demand.patience = 2;
+            demand.wait_exponent = 2;
         } else if quiet < PACE_LIFETIME && self.partitions.values().any(|it| it.first_available().is_some()) {
             // Some clients fetch from one leader at a time, and would wait at one without jobs.
-            demand.patience = 3;
+            demand.wait_exponent = 3;
         }
     }
 
@@ -226,7 +226,7 @@ impl ShareGroup {
         results: &[PartitionExchanged],
         now: Instant,
     ) {
-        let is_idle = demand.granted > 0 && demand.patience == 0 && !demand.has_records;
+        let is_idle = demand.granted > 0 && demand.wait_exponent == 0 && !demand.has_records;
         for request in requests.iter().filter(|_| is_idle) {
             if let Some(delivery) = self.partitions.get_mut(&request.partition) {
                 delivery.queue.idle_at = Some(now);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Offset, Timestamp};
+use millrace_types::{Instant, Offset, Timestamp};
 
 use super::acquire::weight;
 use super::delayed::PAGE;
@@ -24,10 +24,17 @@ fn parks(rules: &Rules) -> bool {
     rules.settings.is_queue
 }
 
+impl RecordRun {
+    /// Whether the back-off may stand for a lock (queues Q7). The job then stays in flight until that back-off ends.
+    pub(super) fn may_stand_for_lock(&self, held_until: Instant) -> bool {
+        matches!(self.hold, Some(RecordState::Backoff(end, _)) if end <= held_until)
+    }
+}
+
 /// The parked form of the first job of `run`, if the run waits.
-fn parked_form(run: &RecordRun) -> Option<ParkedJob> {
+fn parked_form(run: &RecordRun, held_until: Instant) -> Option<ParkedJob> {
     let (awaits, due, cause) = match run.hold? {
-        RecordState::Backoff(..) if run.count == 0 => return None,
+        RecordState::Backoff(..) if run.count == 0 || run.may_stand_for_lock(held_until) => return None,
         RecordState::Backoff(_, due) => (Awaits::Retry, due.max(0), None),
         RecordState::Key => (Awaits::Key, 0, None),
         RecordState::DeadLetter(cause) => (Awaits::DeadLetter, 0, Some(cause)),
@@ -47,7 +54,9 @@ impl Delivery {
             return;
         }
         for mut run in std::mem::take(&mut self.runs) {
-            while let Some(job) = parked_form(&run).filter(|job| run.first <= run.last && self.may_park(job, rules)) {
+            while let Some(job) = parked_form(&run, self.queue.held_until)
+                .filter(|job| run.first <= run.last && self.may_park(job, rules))
+            {
                 let (number, keys) = (run.first / PAGE, self.queue.keys.as_ref());
                 let last = run.last.min(number * PAGE + (PAGE - 1));
                 let one = |offset| ParkedJob { offset, key: keys.map_or(Job::NO_KEY, |keys| keys.of(offset)), ..job };
@@ -149,12 +158,12 @@ impl Delivery {
             rules.now.wall.saturating_add(Timestamp::try_from(pause(job.count).as_millis()).unwrap_or(Timestamp::MAX))
         };
         let (parked, all) = (&mut self.queue.parked, 0..=Offset::MAX);
-        let is_late = |job: &ParkedJob| job.due > latest(job).max(held_until);
+        let is_late = |job: &ParkedJob| job.due > latest(job);
         let pages = parked.edit(&all, is_late, |job| Some(ParkedJob { due: latest(&job), ..job }));
         parked.changed.extend(pages);
         self.edit(&[all], |run, _| {
             let end = rules.now.instant.after(pause(run.count));
-            let is_later = matches!(run.hold, Some(RecordState::Backoff(at, due)) if at > end && due > held_until);
+            let is_later = matches!(run.hold, Some(RecordState::Backoff(at, _)) if at > end.max(held_until));
             Some(if is_later { RecordRun { hold: Some(rules.hold_until(end)), ..run } } else { run })
         });
     }

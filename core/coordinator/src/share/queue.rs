@@ -76,7 +76,7 @@ pub(super) struct Queue {
     /// The first and the longest back-off that the waiting jobs were last compared with.
     pub(super) backoffs: Option<(Duration, Duration)>,
     /// Back-offs that end by this time may stand for locks (queues Q7). Only groups below feature level 4 make those.
-    pub(super) held_until: Timestamp,
+    pub(super) held_until: Instant,
     /// The time of the last delivery.
     pub(super) served_at: Instant,
     /// The last fetch that has left a worker without any job.
@@ -159,6 +159,21 @@ fn unknown_from(delivery: &Delivery) -> Offset {
 }
 
 impl Delivery {
+    /// Finds the loaded back-offs that may stand for locks. They have no mark, but the others are usually parked.
+    pub(super) fn find_held_jobs(&mut self, rules: &Rules) {
+        let (lock, is_ordered) = (rules.settings.lock_duration, self.queue.is_ordered);
+        let latest = rules.now.instant.after(lock);
+        let may_shorten = rules.settings.is_queue && is_current(rules.version, self);
+        for run in self.runs.iter_mut().filter(|_| is_ordered) {
+            let Some(RecordState::Backoff(end, _)) = &mut run.hold else { continue };
+            // A lock seems longer if this wall clock is behind that of the previous coordinator.
+            if *end <= latest || (may_shorten && rules.pause(run.count) <= lock) {
+                *end = latest.min(*end);
+                self.queue.held_until = self.queue.held_until.max(*end);
+            }
+        }
+    }
+
     /// Adapts the state to the group's settings, and returns the rules that apply to it.
     pub(super) fn configure(&mut self, mut rules: Rules) -> Rules {
         let wanted = (rules.settings.is_ordered, rules.settings.has_dead_letters);
@@ -188,8 +203,7 @@ impl Delivery {
             }
         }
         if !rules.settings.is_queue && rules.awaits_lost_workers() {
-            let lock = Timestamp::try_from(rules.settings.lock_duration.as_millis()).unwrap_or(Timestamp::MAX);
-            self.queue.held_until = rules.now.wall.saturating_add(lock);
+            self.queue.held_until = self.queue.held_until.max(rules.now.instant.after(rules.settings.lock_duration));
         }
         let backoffs = Some((rules.settings.backoff, rules.settings.max_backoff));
         if rules.settings.is_queue && self.queue.backoffs != backoffs && is_current(rules.version, self) {
@@ -283,7 +297,7 @@ impl Delivery {
 
     /// Lists the free records, those with unknown keys, and new ones. It also lists the successors of the jobs that
     /// `member` holds, so that one call can finish a job and acquire the next one of its key.
-    pub(super) fn plan(&self, member: &str, patience: u8, rules: &Rules) -> ReadPlan {
+    pub(super) fn plan(&self, member: &str, wait_exponent: u8, rules: &Rules) -> ReadPlan {
         let inspect_from = self.unknown_keys().ok().flatten().unwrap_or(self.next);
         let from = |run: &RecordRun| if run.is_free() { run.first } else { run.first.max(inspect_from) };
         let wanted = self.runs.iter().map(|run| from(run)..=run.last).filter(|offsets| !offsets.is_empty());
@@ -293,7 +307,7 @@ impl Delivery {
         let successors =
             self.queue.keys.iter().flat_map(|keys| held().flat_map(|run| keys.successors(run.first..=run.last)));
         let mut successors = successors.take(MAX_RANGES / 4).peekable();
-        let awaits_member = successors.peek().is_some() || patience > 0;
+        let awaits_member = successors.peek().is_some() || wait_exponent > 0;
         let mut ranges: Vec<Offsets> = wanted.chain(fresh).take(MAX_RANGES).collect();
         let successors: Vec<Offsets> = successors.filter(|at| !covers(&ranges, *at)).map(|at| at..=at).collect();
         ranges.extend(successors);
@@ -305,7 +319,7 @@ impl Delivery {
             needs_keys: self.queue.is_ordered,
             room: self.delay_capacity(rules),
             awaits_member,
-            patience,
+            wait_exponent,
         }
     }
 
@@ -375,6 +389,14 @@ impl Delivery {
         for batch in offer.batches.iter().take_while(|batch| *batch.start() < end) {
             if free >= wanted {
                 return;
+            }
+            let first = self.next.max(*batch.start());
+            let size = (batch.end() - first + 1).min(room);
+            // Jobs without keys and due times are admitted as one run.
+            if size > 0 && planned.jobs.is_empty() && self.queue.keys.is_none() {
+                self.push(RecordRun::fresh(first, first + size - 1, None));
+                self.pass(first + size);
+                (room, free) = (room - size, free + size);
             }
             for offset in self.next.max(*batch.start())..=*batch.end() {
                 self.pass(offset);

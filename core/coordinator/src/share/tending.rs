@@ -90,7 +90,9 @@ impl Delivery {
             self.replace_leader(leader, rules);
         }
         self.finish_parked(&[0..=end - 1], |_| true);
-        self.edit(&[0..=end - 1], |run, _| (run.lock.is_some() && rules.awaits_lost_workers()).then_some(run));
+        let held_until = self.queue.held_until;
+        let is_running = |run: &RecordRun| run.lock.is_some() || run.may_stand_for_lock(held_until);
+        self.edit(&[0..=end - 1], |run, _| (is_running(&run) && rules.awaits_lost_workers()).then_some(run));
         self.queue.delayed.remove_below(end);
         self.queue.parked.remove_surplus(&(0..=end - 1));
         self.pass(end);

@@ -26,23 +26,35 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteRecords, min: 0, advertised
 /// The deletions that would drop jobs of a queue, by partition and offset.
 type Refused = BTreeMap<(TopicPartition, Offset), ItemError>;
 
+/// The offset for which -1 stands in each guarded partition: its end before the check, since no guard sees later jobs.
+/// It is `None` if this broker does not know that end.
+type Ends = BTreeMap<TopicPartition, Option<Offset>>;
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
     let (image, mut guard, mut of_topics) = (cx.image(), Guard::new(), BTreeMap::new());
+    let mut ends = Ends::new();
     for named in request.topics.iter().filter(|it| cx.allows(Operation::Delete, Resource::Topic(&it.name))) {
         let Some(topic) = image.topic(&named.name) else { continue };
         let whole =
             of_topics.entry(topic.id).or_insert_with(|| stakes::of_deletion(&image, topic, Place::Topic(topic.id)));
         for wanted in named.partitions.iter().filter(|_| !whole.is_empty()) {
             let at = TopicPartition::new(topic.id, wanted.partition_index);
+            let view = cx.directory.partition(&at).filter(|it| it.leader_epoch().is_some() && it.reports_latest());
+            ends.insert(at, view.map(|view| view.log.high_watermark()));
             let place = Place::Below(at, if wanted.offset == -1 { Offset::MAX } else { wanted.offset });
             guard.add((at, wanted.offset), || whole.iter().map(|it| stakes::Stake { place, ..it.clone() }).collect());
         }
     }
-    guard.check(cx, move |cx, refused| delete(cx, request, &refused))
+    guard.check(cx, move |cx, refused| delete(cx, request, &refused, &ends))
 }
 
-fn delete(cx: &mut Context<'_>, request: DeleteRecordsRequest, refused: &Refused) -> Result<Step, WireError> {
+fn delete(
+    cx: &mut Context<'_>,
+    request: DeleteRecordsRequest,
+    refused: &Refused,
+    ends: &Ends,
+) -> Result<Step, WireError> {
     let image = cx.image();
     let deadline = deadline::after_ms(cx.now, request.timeout_ms);
     let mut waiting =
@@ -51,7 +63,7 @@ fn delete(cx: &mut Context<'_>, request: DeleteRecordsRequest, refused: &Refused
         let mut results = Vec::with_capacity(topic.partitions.len());
         for (index, wanted) in topic.partitions.iter().enumerate() {
             let mut result = result(wanted.partition_index, ErrorCode::None);
-            match begin(cx, &image, &topic.name, wanted, deadline, refused) {
+            match begin(cx, &image, &topic.name, wanted, deadline, refused, ends) {
                 Ok(token) => waiting.expect(token, (at, index)),
                 Err(error) => result.error_code = error.code(),
             }
@@ -71,6 +83,7 @@ fn begin(
     wanted: &DeleteRecordsPartition,
     deadline: Instant,
     refused: &Refused,
+    ends: &Ends,
 ) -> Result<u64, ErrorCode> {
     let topic = cx.topic_for(Operation::Delete, image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index);
@@ -93,7 +106,11 @@ fn begin(
     if let Some(error) = refused.get(&(partition, wanted.offset)).filter(|_| !passes_corruption) {
         return Err(error.code);
     }
-    Ok(cx.call_partition(partition, PartitionOp::DeleteRecords { before: wanted.offset, deadline }))
+    let before = match ends.get(&partition).copied() {
+        Some(end) if wanted.offset == -1 => end.ok_or(ErrorCode::NotLeaderOrFollower)?,
+        _ => wanted.offset,
+    };
+    Ok(cx.call_partition(partition, PartitionOp::DeleteRecords { before, deadline }))
 }
 
 /// Whether a deletion of the records below `before` ends within one of the `corrupt` ranges. This is the only

@@ -2,6 +2,9 @@
 //!
 //! The coordinators tell where their queues stand, and then the leaders tell where the logs end. In this order, a job
 //! that was sent before the request is never overlooked.
+//!
+//! If the deletion of a dead-letter topic passes, the check is repeated while the coordinators hold back new dead
+//! letters (queues Q20). The first round holds nothing, so a tool that repeats a refused deletion delays no job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,12 +35,14 @@ type Starts = BTreeMap<TopicPartition, (Offset, bool)>;
 pub(super) struct Guard<K> {
     items: BTreeMap<K, Vec<Stake>>,
     count: usize,
+    /// The queues that must hold back their dead letters, each with their topic. It is empty in the first round.
+    holds: BTreeMap<Arc<str>, TopicId>,
     refused: BTreeMap<K, ItemError>,
 }
 
 impl<K: Ord + Send + 'static> Guard<K> {
     pub(super) const fn new() -> Self {
-        Self { items: BTreeMap::new(), count: 0, refused: BTreeMap::new() }
+        Self { items: BTreeMap::new(), count: 0, holds: BTreeMap::new(), refused: BTreeMap::new() }
     }
 
     /// Adds an item that the client may change, unless it is known.
@@ -60,11 +65,15 @@ impl<K: Ord + Send + 'static> Guard<K> {
     where
         F: FnOnce(&mut Context<'_>, BTreeMap<K, ItemError>) -> Result<Step, WireError> + Send + 'static,
     {
-        let (Self { mut items, mut refused, .. }, image) = (self, cx.image());
+        let (Self { mut items, mut refused, holds, count }, image) = (self, cx.image());
         items.retain(|_, stakes| !stakes.is_empty());
         let groups: BTreeSet<Arc<str>> = items.values().flatten().map(Stake::reader).collect();
-        let count = |group: &Arc<str>| RoutedCall::Share { group: group.clone(), body: ShareCall::CountJobs.encode() };
-        let calls: Vec<_> = groups.iter().filter(|_| image.topic(CONSUMER_OFFSETS).is_some()).map(count).collect();
+        let ask = |group: &Arc<str>| {
+            let call = holds.get(group).copied().map_or(ShareCall::CountJobs, ShareCall::HoldDeadLetters);
+            RoutedCall::Share { group: group.clone(), body: call.encode() }
+        };
+        let calls: Vec<_> = groups.iter().filter(|_| image.topic(CONSUMER_OFFSETS).is_some()).map(ask).collect();
+        let held_since = (!holds.is_empty()).then_some(cx.now.instant);
         let deadline = cx.now.instant.after(WAIT);
         gather::until(cx, calls.into_iter().map(Call::Routed), deadline, move |cx, answers| {
             let answers = answers.into_iter().map(starts).chain(std::iter::repeat(Some(Starts::new())));
@@ -75,11 +84,23 @@ impl<K: Ord + Send + 'static> Guard<K> {
             let deadline = cx.now.instant.after(WAIT);
             gather::until(cx, calls.into_iter().map(Call::Routed), deadline, move |cx, answers| {
                 facts.logs = asked.into_iter().zip(answers).filter_map(|(at, it)| Some((at, log(it)?))).collect();
+                // After a stall of this broker, the holds could end before the deletion.
+                if held_since.is_some_and(|since| cx.now.instant.since(since) > 3 * WAIT) {
+                    facts.starts.clear();
+                }
+                let mut passed: BTreeMap<K, Vec<Stake>> = BTreeMap::new();
                 for (item, stakes) in items {
                     let error = stakes.iter().find_map(|stake| refusal(cx, stake, facts.has_jobs(stake)));
-                    refused.extend(error.map(|error| (item, error)));
+                    match error {
+                        Some(error) => _ = refused.insert(item, error),
+                        None => _ = passed.insert(item, stakes),
+                    }
                 }
-                next(cx, refused)
+                let holds: BTreeMap<_, _> = passed.values().flatten().filter_map(|stake| facts.hold(stake)).collect();
+                if held_since.is_some() || holds.is_empty() {
+                    return next(cx, refused);
+                }
+                Self { items: passed, count, holds, refused }.check(cx, next)
             })
         })
     }
@@ -111,6 +132,12 @@ struct Facts {
 }
 
 impl Facts {
+    /// The queue and its dead-letter topic, if `stake` is about the deletion of that topic.
+    fn hold(&self, stake: &Stake) -> Option<(Arc<str>, TopicId)> {
+        let name = stake.guard.as_deref().filter(|_| stake.jobs == Jobs::Active)?;
+        Some((Arc::clone(&stake.queue), self.image.topic(name)?.id))
+    }
+
     fn partitions(&self, stake: &Stake) -> Vec<TopicPartition> {
         let topics: BTreeSet<TopicId> = match stake.place {
             Place::Below(partition, _) => return vec![partition],

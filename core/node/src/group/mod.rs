@@ -8,7 +8,7 @@ mod tests;
 
 use millrace_coordinator::{GroupRequest, GroupResponse, GroupShard};
 
-pub use millrace_coordinator::{DelayCapacity, Job, JobCounts, LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
+pub use millrace_coordinator::{Backlog, DelayCapacity, Job, JobCounts, LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
 pub use stats::GroupCoordinatorStats;
 
 use crate::coordinator::{Coordinator, CoordinatorEffect, CoordinatorEvent};

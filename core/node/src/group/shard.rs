@@ -100,10 +100,17 @@ impl Shard for GroupShard {
             || matches!(request, GroupRequest::Share(ShareRequest::Export(_)))
             // A deposed coordinator does not know of offsets that were moved back.
             || matches!(request, GroupRequest::Share(ShareRequest::Backlog(..)))
+            // Its successor would still write dead letters.
+            || matches!(request, GroupRequest::Share(ShareRequest::Call(_, ShareCall::HoldDeadLetters(_))))
     }
 
     fn makes_room(request: &GroupRequest) -> bool {
-        matches!(request, GroupRequest::Share(ShareRequest::Backlog(..) | ShareRequest::Call(_, ShareCall::CountJobs)))
+        matches!(
+            request,
+            GroupRequest::Share(
+                ShareRequest::Backlog(..) | ShareRequest::Call(_, ShareCall::CountJobs | ShareCall::HoldDeadLetters(_))
+            )
+        )
     }
 
     fn failed(error: ErrorCode) -> GroupResponse {

@@ -30,7 +30,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The longest time between renewals, which also tell whether the job was removed.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// The least time for which an acknowledgement is repeated.
-const PATIENCE: Duration = Duration::from_secs(600);
+const MIN_RETRY_TIME: Duration = Duration::from_secs(600);
 /// The longest outage through which a job runs on, unless its queue has an order.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(24 * 3_600);
 /// The size of a job's variables. With more, a job could keep the command from starting.
@@ -52,7 +52,7 @@ impl Job {
     pub(super) async fn handle(self, link: &Link, args: &WorkArgs, stops: bool) -> Result<(), CliError> {
         let ended = if stops { Ok("return") } else { self.run(link, args).await };
         let outcome = ended.as_ref().copied().unwrap_or("return");
-        let deadline = uptime()? + ttl_of(&self.document).max(PATIENCE);
+        let deadline = uptime()? + ttl_of(&self.document).max(MIN_RETRY_TIME);
         let decision = json!({"receipt": self.document["receipt"], "outcome": outcome});
         while let Err(error) = link.ask("/acknowledge", Some(decision.clone())).await {
             if error.code != EXIT_UNREACHABLE || uptime()? >= deadline {

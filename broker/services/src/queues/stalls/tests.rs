@@ -69,7 +69,7 @@ fn each_cause_is_named_alone_and_with_its_remedy() {
         (|it| it.counts.longest_run = Duration::from_secs(31), "for 31 s", "restart it"),
         (|it| (it.counts.is_full, it.counts.idle_workers) = (true, 1), "record.locks is reached", "Raise it"),
         (|it| (it.counts.blocked, it.counts.idle_workers) = (4, 1), "of their key", "more keys"),
-        (|it| it.counts.retrying = 1, "have failed", "queue retry"),
+        (|it| it.counts.retrying = 2, "have failed", "queue retry"),
         (|it| (it.backlog.oldest, it.counts.idle_workers, it.counts.running) = (Some(1), 1, 0), "take none", "poll"),
         (|it| it.backlog.oldest = Some(1), "are busy", "Add workers"),
         (|it| it.partitions = 0, "was deleted", "queue create"),
@@ -99,4 +99,26 @@ fn an_unknown_figure_is_never_zero() {
     assert_eq!(waiting(|it| it.backlog.oldest = None), (Some(5), None));
     assert_eq!(waiting(|it| (it.backlog.oldest, it.backlog.delayed) = (Some(NOW + 1), 1)), (Some(5), None));
     assert_eq!(waiting(|it| (it.backlog.oldest, it.backlog.due) = (None, 0)), (Some(0), Some(0.0)));
+}
+
+#[test]
+fn an_order_over_more_delayed_jobs_than_fit_gets_a_warning() {
+    assert_eq!(crowded("jobs", 30_000, 2 << 20), None);
+    assert!(crowded("jobs", 55_000, 2 << 20).is_some_and(|text| text.contains("share.ordering=none")));
+}
+
+#[test]
+fn one_job_is_named_in_the_singular() {
+    let faults: [Fault; 6] = [
+        |it| it.counts.lost = 1,
+        |it| (it.counts.dead, it.counts.problem) = (1, Some("the remedy".into())),
+        |it| (it.counts.workers, it.counts.running, it.backlog.due) = (0, 0, 1),
+        |it| it.counts.expired_locks = 1,
+        |it| (it.counts.blocked, it.counts.idle_workers) = (1, 1),
+        |it| it.counts.retrying = 1,
+    ];
+    for (fault, verb) in faults.into_iter().zip(["is", "waits", "waits", "has", "waits", "has"]) {
+        let text = with(fault).1.concat();
+        assert!(text.contains(&format!("1 job of jobs-0 {verb}")), "{text}");
+    }
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Offset};
+use millrace_types::{ErrorCode, Offset, TopicId};
+use uuid::Uuid;
 
 use super::stage::{ACCEPT, Metadata, PARTITION, RELEASE, Stage, plain};
 use crate::mutation::{Mutation, assert_noticed};
@@ -394,6 +395,42 @@ fn the_bytes_that_are_written_grow_with_the_jobs_and_no_faster() {
     }
 }
 
+/// Returns whether the hold has begun.
+fn hold(queue: &mut Queue, group: &str, topic: TopicId) -> bool {
+    let call = ShareCall::decode(&ShareCall::HoldDeadLetters(topic).encode()).unwrap();
+    let answer = queue.stage.ask(GroupRequest::Share(ShareRequest::Call(group.into(), call)));
+    matches!(answer, GroupResponse::Share(ShareResponse::Jobs(_)) | GroupResponse::Failed(ErrorCode::GroupIdNotFound))
+}
+
+#[test]
+fn a_topic_that_is_about_to_be_deleted_gets_no_dead_letter() {
+    for group in ["g", "without state"] {
+        let mut queue = Queue::new([(0, 0)], |it| it.has_dead_letters = true);
+        assert!(hold(&mut queue, group, PARTITION.topic));
+        assert_eq!(queue.fetch("a", 9), [0]);
+        queue.decide("a", 0, REJECT);
+        queue.pass(29_000);
+        let (token, ..) = queue.stage.shard.next_dead_letter_call().unwrap();
+        let composed = DeadLetters { batch: Some((PARTITION, Bytes::new(), vec![0])), problem: None }.encode();
+        queue.stage.run(|shard, now, out| shard.on_dead_letter_answer(now, token, Ok(composed), out));
+        assert_eq!((queue.stage.shard.next_dead_letter_call(), queue.counts().dead), (None, 1));
+        queue.pass(1_000);
+        assert_eq!((queue.post(Ok(())).len(), queue.stage.start()), (1, 1));
+    }
+}
+
+#[test]
+fn holds_are_bounded_and_delay_no_dead_letter_for_another_topic() {
+    let mut queue = Queue::new([(0, 0)], |it| it.has_dead_letters = true);
+    assert!((2..4_098).all(|id| hold(&mut queue, "g", TopicId(Uuid::from_u128(id)))));
+    assert!(!hold(&mut queue, "g", PARTITION.topic));
+    assert_eq!(queue.fetch("a", 9), [0]);
+    queue.decide("a", 0, REJECT);
+    assert_eq!(queue.post(Ok(())).len(), 1);
+    queue.pass(30_000);
+    assert!(hold(&mut queue, "g", PARTITION.topic));
+}
+
 #[test]
 fn broken_rules_of_queues_are_noticed() {
     assert_noticed(
@@ -401,6 +438,7 @@ fn broken_rules_of_queues_are_noticed() {
         &[
             (Mutation::DropDeadJob, a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key),
             (Mutation::TrustFailedDeadLetter, a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key),
+            (Mutation::WriteDeadLetterDuringDeletion, a_topic_that_is_about_to_be_deleted_gets_no_dead_letter),
             (Mutation::RetryAtOnce, the_back_off_doubles_up_to_its_maximum_and_outlasts_the_coordinator),
             (Mutation::DeliverWholePage, a_delayed_job_holds_up_no_other_and_takes_no_place_in_flight),
             (Mutation::KeepDelayedInMemory, a_delayed_job_holds_up_no_other_and_takes_no_place_in_flight),

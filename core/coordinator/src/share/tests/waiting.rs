@@ -85,6 +85,29 @@ fn the_surplus_of_an_ordered_queue_holds_up_only_its_own_keys() {
 }
 
 #[test]
+fn an_ordered_queue_without_memory_goes_on_by_itself_and_by_each_remedy() {
+    let events: [fn(&mut Queue); 4] = [
+        |queue| queue.pass(9_000),
+        |queue| _ = queue.stage.config.pools.delayed.sized(4 << 20),
+        |queue| {
+            queue.command(&ShareCall::Purge { ends: [(PARTITION, 24_000)].into(), epochs: [(PARTITION, 1)].into() })
+        },
+        |queue| {
+            queue.stage.config.share.is_ordered = false;
+            queue.stage.restart();
+        },
+    ];
+    for (number, event) in events.into_iter().enumerate() {
+        let jobs = (1..=24_000).map(|key| (key, 9_000)).chain([(24_001, 0)]);
+        let mut queue = Queue::paced(jobs, |it| it.is_ordered = true);
+        queue.stage.config.pools.delayed.sized(0);
+        assert_eq!((queue.fetch("a", 500), queue.counts().room), (vec![], DelayCapacity::Full));
+        event(&mut queue);
+        assert!((0..200).any(|_| queue.round(ACCEPT, |_| 0).contains(&24_000)), "{number}");
+    }
+}
+
+#[test]
 fn delayed_jobs_beyond_the_reserve_become_surplus() {
     let mut queue = Queue::paced(vec![(0, 900_000); 50_000], |_| {});
     queue.stage.config.pools.delayed.sized(4 << 20);
@@ -210,6 +233,40 @@ fn the_command_frees_no_job_that_may_still_run() {
         assert_eq!(queue.fetch("b", 500), []);
         queue.command(&ShareCall::RetryNow);
         assert_eq!(queue.fetch("b", 500), []);
+    }
+}
+
+#[test]
+fn a_key_waits_for_a_lost_worker_through_the_finalization() {
+    let events: [fn(&mut Queue); 5] = [
+        |_| {},
+        |queue| queue.stage.restart(),
+        |queue| queue.command(&ShareCall::RetryNow),
+        |queue| queue.command(&ShareCall::Purge { ends: [(PARTITION, 1)].into(), epochs: [(PARTITION, 2)].into() }),
+        |queue| queue.log_start = 1,
+    ];
+    for (kind, event) in events.into_iter().enumerate() {
+        for (has_failed, lag) in [(false, 0), (true, 0), (false, 5_000), (true, 5_000)] {
+            let mut queue = Queue::paced([(1, -lag); 2], |it| (it.is_ordered, it.is_queue) = (true, false));
+            if has_failed {
+                assert_eq!(queue.round(RELEASE, |_| 0), [0]);
+                queue.pass(1_000);
+            }
+            assert_eq!(queue.fetch("a", 500), [0]);
+            queue.stage.epochs.push((2, 2));
+            assert_eq!(queue.fetch("b", 500), []);
+            queue.stage.config.share.is_queue = true;
+            queue.stage.now.wall -= lag;
+            queue.stage.restart();
+            assert_eq!(queue.fetch("b", 500), []);
+            event(&mut queue);
+            for pause in [29_999, 1] {
+                assert_eq!(queue.fetch("b", 500), [], "{kind} {has_failed} {lag}");
+                queue.pass(pause);
+            }
+            let jobs = [queue.fetch("b", 500), queue.fetch("b", 500)].concat();
+            assert_eq!(jobs, [queue.log_start], "{kind} {has_failed} {lag}");
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
 use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
+use millrace_storage::LogView;
 use millrace_types::{Offset, Timestamp};
 
 use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions};
@@ -17,12 +18,23 @@ use crate::remote::{BothTiers, RemoteReadError};
 const FIRST_OFFSETS: Offset = 2_000;
 /// The records of an offer beyond those of other groups. Members that wait for one key or one time wake together.
 const EXTRA_RECORDS: i64 = 64;
-/// The bytes that are read for each wanted offset, unless its batch is larger.
+/// The most bytes that are read for each wanted offset, unless its batch is larger.
 const BYTES_PER_OFFSET: usize = 1_024;
 
 pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
     let ranges = vec![from..=from.saturating_add(FIRST_OFFSETS - 1)];
     Arc::new(ReadPlan { ranges, inspect_from: from, ..ReadPlan::default() })
+}
+
+/// The likely size of so many `records` from the offset `from` on, with a margin. A read verifies all that it returns,
+/// so a generous one costs more than a second one. `seen` is the size of a record in the previous read, since the log's
+/// average may be far too low here, and a fetch loads cold pages only a few times.
+fn likely_bytes(log: &LogView, from: Offset, records: i64, seen: u64) -> usize {
+    let offsets = (log.log_end() - log.first_kept()).unsigned_abs();
+    let each = log.size_bytes().checked_div(offsets).filter(|_| from >= log.local_start());
+    let each = each.map(|each| each.max(seen));
+    let bytes = each.map(|each| (each + each / 4 + 1).saturating_mul(records.unsigned_abs()));
+    bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX)
 }
 
 /// An offer while it grows.
@@ -71,7 +83,7 @@ impl Offers {
         let reader = BatchReader { front: tiers.front, client: tiers.client, partition: part.own };
         let mut listing =
             OfferBuilder { plan, reader, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
-        let before = self.bytes;
+        let (before, mut seen) = (self.bytes, 0);
         part.offered.clear();
         loop {
             let Some(range) = listing.wanted(readable.end).next() else { break };
@@ -81,8 +93,10 @@ impl Offers {
                 self.has_more = true;
                 break;
             }
-            let offsets = usize::try_from(range.end() - range.start() + 1).unwrap_or(usize::MAX);
-            let max_bytes = left.min(offsets.saturating_mul(BYTES_PER_OFFSET));
+            let offsets = range.end() - range.start() + 1;
+            let most = usize::try_from(offsets).unwrap_or(usize::MAX).saturating_mul(BYTES_PER_OFFSET);
+            let likely = likely_bytes(&tiers.view.log, *range.start(), offsets.min(self.records + EXTRA_RECORDS), seen);
+            let max_bytes = left.min(most).min(likely);
             let (slice, aborted) =
                 match tiers.read(*range.start(), readable.end, max_bytes, true, self.reading.committed_only) {
                     Ok(read) => read,
@@ -108,6 +122,7 @@ impl Offers {
                 break;
             }
             self.bytes += length;
+            seen = slice.bytes.len() as u64 / (slice.next - slice.first).unsigned_abs().max(1);
             part.offered.push(slice.bytes.slice(..length));
         }
         let OfferBuilder { offer, planned, .. } = listing;

@@ -48,6 +48,11 @@ impl BatchReader<'_> {
         acquired: &Acquired,
         budget: &mut usize,
     ) -> Option<Bytes> {
+        // At the edge of a long run, the saving is not worth a copy of the whole response.
+        let (run, _) = acquired.get(acquired.partition_point(|(offsets, _)| *offsets.end() < header.base_offset))?;
+        if run.end() - run.start() >= i64::from(header.records) {
+            return None;
+        }
         let is_plain = header.codec() == Some(Codec::None);
         let count: i64 = within(header, acquired).map(|span| span.end() - span.start() + 1).sum();
         let is_small_part = count * (if is_plain { 2 } else { 4 }) <= i64::from(header.records);

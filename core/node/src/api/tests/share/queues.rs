@@ -1,17 +1,23 @@
 //! Tests of scheduled topics, order by key and the contents of dead letters.
 
 use bytes::Bytes;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest};
-use millrace_coordinator::{Cause, DeadJob};
+use kafka_protocol::messages::{
+    DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest, IncrementalAlterConfigsRequest,
+};
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::{Cause, DeadJob, ShareCall};
 use millrace_metadata::config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, TAKES_DEAD_LETTERS};
+use millrace_metadata::{CONSUMER_OFFSETS, Command};
 use millrace_pools::Owner;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields, RecordIter};
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal};
 
 use super::{EARLIEST, Fixture, acquired};
+use crate::call::Answer;
 use crate::dead_letters::{DeadLetterError, Envelope};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::admin::text;
@@ -249,6 +255,43 @@ fn a_dead_letter_without_a_copy_has_only_the_timestamp_of_its_record() {
     let (_, batch, _) = fixture.envelope().unwrap().compose(&jobs, &[source.build().unwrap()], 77).batch.unwrap();
     let text = String::from_utf8_lossy(&batch);
     assert!(text.contains("timestamp\u{8}4711") && !text.contains("secret"), "{text}");
+}
+
+#[test]
+fn a_deletion_of_all_records_spares_a_job_that_comes_after_the_check() {
+    let mut fixture = Fixture::with_topic(&[EARLIEST, ("share.ordering", "key")], &[("queue.names", "g")]);
+    let rows = vec![DeleteRecordsPartition::default().with_offset(-1)];
+    let topics = vec![DeleteRecordsTopic::default().with_name(text("t").into()).with_partitions(rows)];
+    let connection = fixture.sessions["b"].0;
+    fixture.world.send(connection, 2, 0, &DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(9_000));
+    let (from, _) = fixture.world.routed.pop_front().expect("the question for the log's end");
+    fixture.produce(0, &["late"]);
+    fixture.world.answer(from, Answer::Routed(RoutedAnswer::Data(Bytes::from_static(&[0; 16]))));
+    fixture.world.run();
+    let (_, response) = fixture.world.receive::<DeleteRecordsRequest>(connection, 2).expect("a response");
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 0);
+}
+
+#[test]
+fn a_dead_letter_topic_is_deleted_only_if_it_is_still_empty_under_a_hold() {
+    // Each case has the topic's end in each round of the check.
+    for (ends, is_deleted) in [(&[0_i64, 0][..], true), (&[0, 1][..], false), (&[1][..], false)] {
+        let mut world = Fixture::new(&[("share.ordering", "key"), (DEAD_LETTER_TOPIC.name, "dlq.g")]).world;
+        let topic = world.topic("dlq.g", 1, &[(TAKES_DEAD_LETTERS.name, "true")]);
+        world.change(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
+        let connection = world.connect();
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![text("dlq.g").into()]);
+        world.send(connection, 5, 0, &request.with_timeout_ms(9_000));
+        for (end, call) in ends.iter().zip([ShareCall::CountJobs, ShareCall::HoldDeadLetters(topic)]) {
+            let asked = world.answer_routed(RoutedAnswer::Failed(ErrorCode::GroupIdNotFound));
+            assert_eq!(asked, RoutedCall::Share { group: "g".into(), body: call.encode() });
+            // The second question is about the redrives.
+            world.answer_routed(RoutedAnswer::Failed(ErrorCode::GroupIdNotFound));
+            world.answer_routed(RoutedAnswer::Data(Bytes::copy_from_slice(&end.to_be_bytes())));
+        }
+        let Some((_, Command::DeleteTopics(deletion))) = world.commands.pop_back() else { panic!("{ends:?}") };
+        assert_eq!((deletion.topics.len(), world.routed.len()), (usize::from(is_deleted), 0));
+    }
 }
 
 #[test]
