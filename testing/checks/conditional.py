@@ -122,6 +122,10 @@ def clients(kind: type[Client], is_idempotent: bool, options: argparse.Namespace
         if is_idempotent:
             assert (behind := out_of_order(cluster)), "no batch was in flight behind a refusal"
             results.append(f"{behind} batches in flight behind a refusal")
+            # A producer is new to a partition only once, and its race with the first refusal needs several tries.
+            for number in range(options.rounds // 5):
+                pipelines(topic := Topic(cluster, client, f"first-{number}"), 1, rng)
+                topic.finish()
         waits(cluster, client)
     return "; ".join(results)
 

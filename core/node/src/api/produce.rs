@@ -115,7 +115,7 @@ fn submit(
     match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
         Ok((append, check)) => producing.take(cx, Append { id, is_pipelined, ..append }, check, size),
         Err(refusal) => {
-            id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, is_pipelined, refusal.error()));
+            id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, refusal.error()));
             producing.record_result(cx.version, number, refusal);
         }
     }

@@ -32,9 +32,33 @@ impl BatchId {
     }
 }
 
-/// The epoch and sequence of the last batch for each producer and partition, while it is under way or to be repeated.
+#[derive(Debug, Clone, Copy)]
+struct LastBatch {
+    epoch: i16,
+    sequence: i32,
+    /// Whether no other batch was unacknowledged when this one first came.
+    is_alone: bool,
+}
+
+impl LastBatch {
+    fn is(self, batch: BatchId) -> bool {
+        (self.epoch, self.sequence) == (batch.epoch, batch.sequence)
+    }
+
+    fn precedes(self, batch: BatchId) -> bool {
+        // After a final refusal, Java raises its epoch and renumbers its batches in flight from 0. It may send a new
+        // batch behind them before it has repeated any.
+        if batch.epoch > self.epoch {
+            return batch.sequence > 0;
+        }
+        // Sequences wrap to 0 after `i32::MAX`.
+        batch.epoch == self.epoch && (1..1 << 30).contains(&(batch.sequence.wrapping_sub(self.sequence) & i32::MAX))
+    }
+}
+
+/// The last batch for each producer and partition, while it is under way or to be repeated.
 #[derive(Debug, Default)]
-pub(crate) struct LastBatches(BTreeMap<Key, (i16, i32)>);
+pub(crate) struct LastBatches(BTreeMap<Key, LastBatch>);
 
 impl LastBatches {
     /// The bytes in use, with half-empty nodes.
@@ -46,17 +70,17 @@ impl LastBatches {
     /// that has given the earlier one up is refused only once.
     #[mutation(OvertakeRefusedBatch => false)]
     pub(crate) fn receive(&mut self, batch: BatchId) -> bool {
-        let last = self.0.insert(batch.key, (batch.epoch, batch.sequence));
+        let last = self.0.get(&batch.key).copied();
+        let is_alone = last.is_none_or(|last| last.is_alone && last.is(batch));
+        self.0.insert(batch.key, LastBatch { epoch: batch.epoch, sequence: batch.sequence, is_alone });
         if self.0.len() > MAX_BATCHES {
             self.0.pop_first();
         }
-        // Sequences wrap to 0 after `i32::MAX`.
-        let is_after = |sequence| (1..1 << 30).contains(&(batch.sequence.wrapping_sub(sequence) & i32::MAX));
-        last.is_some_and(|(epoch, sequence)| epoch == batch.epoch && is_after(sequence))
+        last.is_some_and(|last| last.precedes(batch))
     }
 
-    /// Forgets `batch`, unless its client may repeat it after `error`, or the batch before it.
-    pub(crate) fn answer(&mut self, batch: BatchId, is_pipelined: bool, error: ErrorCode) {
+    /// Forgets `batch`, unless its client may repeat it after `error`, or another batch.
+    pub(crate) fn answer(&mut self, batch: BatchId, error: ErrorCode) {
         let is_final = matches!(
             error,
             ErrorCode::InvalidRecord
@@ -66,8 +90,8 @@ impl LastBatches {
                 | ErrorCode::TransactionAbortable
                 | ErrorCode::PolicyViolation
         );
-        let is_settled = error == ErrorCode::None || (is_final && !is_pipelined);
-        if is_settled && self.0.get(&batch.key) == Some(&(batch.epoch, batch.sequence)) {
+        let is_settled = |last: &LastBatch| last.is(batch) && (error == ErrorCode::None || (is_final && last.is_alone));
+        if self.0.get(&batch.key).is_some_and(is_settled) {
             self.0.remove(&batch.key);
         }
     }
@@ -85,8 +109,36 @@ mod tests {
         for (sequence, error) in (0..).zip(answers) {
             let is_pipelined = batches.receive(nth(sequence));
             assert_eq!(is_pipelined, sequence >= 2);
-            batches.answer(nth(sequence), is_pipelined, error);
+            batches.answer(nth(sequence), error);
         }
         assert!(batches.0.is_empty());
+    }
+
+    #[test]
+    fn a_new_epoch_does_not_hide_the_batches_behind_any_refusal() {
+        let nth = |epoch, sequence| BatchId { key: (1, 0, 0), epoch, sequence };
+        for refusal in [
+            ErrorCode::InvalidRecord,
+            ErrorCode::InvalidTimestamp,
+            ErrorCode::PolicyViolation,
+            ErrorCode::MessageTooLarge,
+            ErrorCode::RecordListTooLarge,
+            ErrorCode::TopicAuthorizationFailed,
+        ] {
+            let mut batches = LastBatches::default();
+            assert_eq!([0, 1, 2].map(|sequence| batches.receive(nth(0, sequence))), [false, true, true]);
+            let again = ErrorCode::NotEnoughReplicas;
+            for (sequence, error) in (0..).zip([refusal, again, again]) {
+                batches.answer(nth(0, sequence), error);
+            }
+            // The first renumbered batch is refused for good too, while the second one is still to be repeated.
+            for (epoch, sequence, error) in
+                [(1, 2, again), (1, 0, refusal), (1, 3, again), (2, 3, again), (2, 0, ErrorCode::None)]
+            {
+                assert_eq!(batches.receive(nth(epoch, sequence)), sequence > 0, "{refusal} {epoch} {sequence}");
+                batches.answer(nth(epoch, sequence), error);
+            }
+            assert!(batches.0.is_empty());
+        }
     }
 }

@@ -303,12 +303,12 @@ impl PendingProduce {
     fn conclude(
         &mut self,
         cx: &mut Context<'_>,
-        Append { partition, id, is_pipelined, .. }: Append,
+        Append { partition, id, .. }: Append,
         response_index: ResponseIndex,
         result: PartitionResult,
     ) {
         let result = result.at(partition);
-        id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, is_pipelined, result.error()));
+        id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, result.error()));
         self.failed |= result.is_error();
         self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
         let response = result.response(cx.version, partition.partition, &mut self.named);

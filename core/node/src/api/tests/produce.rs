@@ -230,6 +230,21 @@ fn refusals_have_kafkas_codes() {
 }
 
 #[test]
+fn a_timestamp_is_refused_only_if_it_fits_no_possible_time() {
+    const DAY: i64 = 86_400_000;
+    let (mut world, connection) = fixture(&[("message.timestamp.before.max.ms", "3600000")]);
+    for (doubt, accepted) in [(0, 0..=0), (DAY, -1..=0), (i64::MAX, -2..=1)] {
+        world.connection_mut(connection).set_clock_doubt(doubt);
+        for days in -2..=1_i64 {
+            let records = BatchBuilder::new(START_WALL + days * DAY, Codec::None).push(None, Some(b"x")).build();
+            let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, records.expect("a batch"))]));
+            let expected = if accepted.contains(&days) { ErrorCode::None } else { ErrorCode::InvalidTimestamp };
+            assert_eq!(code(&response), expected, "{doubt} {days}");
+        }
+    }
+}
+
+#[test]
 fn a_refusal_names_every_invalid_record_up_to_a_limit() {
     let mut world = World::new(1);
     world.finalize();
@@ -413,6 +428,19 @@ fn no_batch_overtakes_a_refused_one_whoever_has_refused_it() {
         assert_eq!([1, 2].map(&mut send), [(ErrorCode::NotEnoughReplicas, -1); 2], "{error} {first}");
         assert_eq!([0, 1, 2].map(send), [0, 2, 4].map(|offset| (ErrorCode::None, offset)));
     }
+}
+
+#[test]
+fn a_batch_of_a_new_epoch_does_not_overtake_renumbered_ones() {
+    let (mut world, connection) = fixture(&[("max.message.bytes", "1000")]);
+    let mut send = |epoch, sequence, value: &str| {
+        let request = produce(-1, "t", &[(0, sequenced(5, epoch, sequence, &[value]))]);
+        let response = one(&mut world, connection, 9, &request);
+        (code(&response), response.base_offset)
+    };
+    assert_eq!(send(0, 0, &"x".repeat(2000)), (ErrorCode::MessageTooLarge, -1));
+    assert_eq!([send(0, 1, "a"), send(1, 1, "b")], [(ErrorCode::NotEnoughReplicas, -1); 2]);
+    assert_eq!([send(1, 0, "a"), send(1, 1, "b")], [(ErrorCode::None, 0), (ErrorCode::None, 1)]);
 }
 
 #[test]
