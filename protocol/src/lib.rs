@@ -43,5 +43,5 @@ pub const CARRY_TAG: i32 = 10_020;
 /// The tagged field of a ShareGroupHeartbeat response with a queue's `share.worker.max.lock.ms`, as an int64.
 pub const LOCK_LIMIT_TAG: i32 = 10_021;
 
-/// The tagged field of a Metadata response in which a broker names itself if others would serve the client better.
+/// The tagged field of a Metadata response that names a broker if others would serve the client better.
 pub const AVOID_TAG: i32 = 10_006;

@@ -93,6 +93,8 @@ pub enum Mutation {
     TopicsNewerThanAcls,
     /// Conditional appends C1: a leader whose metadata may be outdated ignores the conditions of a batch.
     IgnoreConditionsWhileCutOff,
+    /// Conditional appends C1: switching conditions on succeeds while a replica's broker lacks the setting.
+    ConfirmConditionsEarly,
     /// Security S16: a connection over its quota goes on reading requests.
     NeverMute,
     /// Security S16: a fetch that has waited as it was told can again get no records.

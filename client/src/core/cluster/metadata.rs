@@ -80,7 +80,7 @@ pub(crate) struct Metadata {
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) controller: i32,
-    /// The last broker that has called itself degraded or cut off.
+    /// The last broker that Metadata has named as degraded or cut off.
     pub(super) avoided: Option<i32>,
     avoided_until: Instant,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,

@@ -13,7 +13,7 @@ use millrace_types::{BrokerId, Instant, Offset, Timestamp, TopicPartition};
 use super::catalog::Catalog;
 use super::leaders::{Part, call_all};
 use super::measure::{ClusterSnapshot, measure};
-use super::survey::{PATIENCE, Survey, has_undo};
+use super::survey::{PARTITION_TIMEOUT, Survey, has_undo};
 use crate::backup_folder::{self, BackupFolder, PointKind, taken_at};
 use crate::error::{Error, Result};
 use crate::format::{Backup, LeftOut, SavedEnd};
@@ -202,7 +202,7 @@ impl PointWriter {
                 let until = if is_usual(&waits) {
                     began.after(MIN_WAIT.max(interval(&image)))
                 } else {
-                    failing.entry(part.id()).or_insert(now).after(PATIENCE)
+                    failing.entry(part.id()).or_insert(now).after(PARTITION_TIMEOUT)
                 };
                 if until <= now && has_undo(host) {
                     left_out.push(part.left_out(waits));

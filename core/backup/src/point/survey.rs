@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::host::Host;
 
 /// A point waits this long for a sick partition, and then leaves it out.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PARTITION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest time limit of a hold.
 const MIN_HOLD: Duration = Duration::from_millis(250);
 /// After so many attempts, a point takes a partition whose writes are too many to wait.
@@ -50,7 +50,7 @@ impl Survey {
         }
         self.took = host.now().instant.since(began);
         // An earlier release would take an incomplete point for a whole one.
-        let waits = |since: Instant| began < since.after(PATIENCE) || !has_undo(host);
+        let waits = |since: Instant| began < since.after(PARTITION_TIMEOUT) || !has_undo(host);
         self.sick
             .values()
             .find(|(since, ..)| waits(*since))

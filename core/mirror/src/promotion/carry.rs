@@ -74,9 +74,10 @@ pub(crate) async fn foresee_lost(
         return checks.add(Condition::LostTransactions, [NOT_FINALIZED.to_owned()]);
     }
     let read = async {
-        match source::described_ids(source, cluster, &["Ongoing"]).await {
-            Ok(ids) if has_records && ids.states.is_empty() => source::logged_ids(source, cluster).await,
-            listed => listed,
+        if has_records {
+            source::open_ids(source, cluster).await
+        } else {
+            source::described_ids(source, cluster, &["Ongoing"]).await
         }
     };
     // A failure proves nothing: the transaction may have ended, and a promotion has more time.

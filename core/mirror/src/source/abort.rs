@@ -11,16 +11,12 @@ use millrace_types::{ErrorCode, ProducerId};
 
 use super::request::{ask, check};
 use super::topics::Cluster;
-use super::transaction_log::logged_ids;
-use super::transactions::described_ids;
+use super::transaction_log::open_ids;
 use crate::error::{Error, Result};
 
 /// Aborts the transactions of `producers`, as far as the cluster tells their ids. The markers follow later.
 pub(crate) async fn abort(brokers: &dyn Brokers, cluster: &Cluster, producers: &BTreeSet<ProducerId>) -> Result<()> {
-    let mut ids = described_ids(brokers, cluster, &["Ongoing"]).await?;
-    if ids.states.is_empty() {
-        ids = logged_ids(brokers, cluster).await?;
-    }
+    let mut ids = open_ids(brokers, cluster).await?;
     ids.states.retain(|_, one| one.state == TransactionState::Ongoing && producers.contains(&one.producer.id));
     for (id, one) in ids.states {
         let request = EndTxnRequest::default().with_transactional_id(text(&id).into()).with_committed(false);

@@ -23,6 +23,6 @@ pub use self::security::{acls, create_acls, delete_acls, quotas, users};
 pub use self::topics::{
     Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, may_describe, sizes,
 };
-pub(crate) use self::transaction_log::logged_ids;
+pub(crate) use self::transaction_log::{logged_ids, open_ids};
 pub use self::transactions::committing;
 pub(crate) use self::transactions::{Ids, described_ids, hidden_ids};

@@ -14,7 +14,7 @@ use millrace_types::acl::Operation;
 use super::ends::{End, ends};
 use super::request::failed_read;
 use super::topics::Cluster;
-use super::transactions::{Ids, old_ids};
+use super::transactions::{Ids, described_ids, old_ids};
 use crate::error::{Error, Result};
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -23,6 +23,12 @@ const FETCH_BYTES: i32 = 1 << 20;
 const MAX_IDS: usize = 1_000_000;
 
 type States = BTreeMap<Arc<str>, DescribedTransaction>;
+
+/// Returns at least the ids with open transactions, from a cluster that is known to have some.
+pub(crate) async fn open_ids(brokers: &dyn Brokers, cluster: &Cluster) -> Result<Ids> {
+    let ids = described_ids(brokers, cluster, &["Ongoing"]).await?;
+    if ids.states.is_empty() { logged_ids(brokers, cluster).await } else { Ok(ids) }
+}
 
 /// Reads the last record of each id.
 pub(crate) async fn logged_ids(brokers: &dyn Brokers, cluster: &Cluster) -> Result<Ids> {

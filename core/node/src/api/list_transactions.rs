@@ -26,7 +26,7 @@ pub(super) const API: Api = Api { key: ApiKey::ListTransactions, min: 0, adverti
 const MAX_MATCH_COST: usize = 16 << 30;
 
 /// How long the list fails for an overdue election. Flink aborts only listed transactions, and retries for a minute.
-const PATIENCE: Duration = Duration::from_secs(15);
+const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     elections::hold(cx, body, |cx, _| Ok(listing::leaders(cx, transaction_call::state_topic(&cx.image()))), list)
@@ -48,7 +48,7 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let topic = transaction_call::state_topic(&image);
     let call = |partition| Call::Transaction(partition, TransactionRequest::List(Arc::clone(&filter)));
     let rights = cx.rights();
-    listing::ask(cx, topic, PATIENCE, call, move |version, answers| {
+    listing::ask(cx, topic, GRACE_PERIOD, call, move |version, answers| {
         let answers = answers.into_iter().map(transaction_call::read).collect();
         let response = merge(answers, pattern.as_ref(), &rights).map_or_else(failed, |listed| {
             ListTransactionsResponse::default().with_unknown_state_filters(unknown).with_transaction_states(listed)

@@ -31,11 +31,11 @@ pub(super) fn leaders(cx: &Context<'_>, topic: Option<&Topic>) -> NeededLeaders 
 }
 
 /// Makes `call` for each partition of `topic` on this broker. `finish` gets the API version and the answers, with an
-/// additional error if a partition is in nobody's list. That error ends `patience` after the wait for its election.
+/// additional error if a partition is in nobody's list. That error ends `grace` after the wait for its election.
 pub(super) fn ask<F>(
     cx: &mut Context<'_>,
     topic: Option<&Topic>,
-    patience: Duration,
+    grace: Duration,
     call: impl Fn(i32) -> Call,
     finish: F,
 ) -> Result<Step, WireError>
@@ -52,7 +52,7 @@ where
         answers.retain(|answer| !is_elsewhere(answer));
         let is_expected = |at: &TopicPartition| match cx.directory.leader(at) {
             Some(leader) => leader.broker == me,
-            None => cx.directory.leaderless().deadline(at).is_some_and(|end| cx.now.instant < end.after(patience)),
+            None => cx.directory.leaderless().deadline(at).is_some_and(|end| cx.now.instant < end.after(grace)),
         };
         if unlisted.iter().any(is_expected) {
             // The Java client repeats both lists only after this code.

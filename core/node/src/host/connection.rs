@@ -95,3 +95,23 @@ fn timestamp_doubt(directory: &Directory, now: Now, doubt: i64) -> i64 {
     let has_peer = image.brokers().keys().any(|id| Some(*id) != image.local().broker && directory.is_reachable(*id));
     if has_peer || directory.clock().is_starting() { i64::MAX } else { 0 }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::timestamp_doubt;
+    use crate::testing::{World, at_ms};
+
+    #[test]
+    fn an_unconfirmed_clock_judges_timestamps_only_once_its_broker_is_really_alone() {
+        let mut world = World::new(1);
+        world.neighbour(2, None);
+        let directory = &world.shared.directory;
+        directory.clock().start(false);
+        for (millis, has_peer, expected) in [(0, false, i64::MAX), (11_000, true, i64::MAX), (12_000, false, 0)] {
+            world.set_reachable(2, has_peer);
+            let (now, doubt) = directory.clock().read(at_ms(millis));
+            assert_eq!(timestamp_doubt(directory, now, doubt), expected, "{millis}");
+            assert_eq!(timestamp_doubt(directory, now, 60_000), 60_000, "a dispute has a known size");
+        }
+    }
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use millrace_cluster::Directory;
 use millrace_metadata::Command;
 use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
 use millrace_tier::keeper::{CallPurpose, Effect, KeeperContext, StoreKeeper};
 use millrace_tier::{Call, Outcome};
@@ -25,12 +26,15 @@ pub(super) struct HostedKeeper {
 }
 
 /// The broker that does the cluster's work in the store: the reachable data broker with the lowest id. A stuck one
-/// comes last.
+/// comes last, after one with a wrong clock.
 #[must_use]
 pub fn executor(directory: &Directory) -> Option<BrokerId> {
     let image = directory.image();
     let reachable = image.data_brokers().filter(|broker| directory.is_reachable(broker.id));
-    let first = reachable.min_by_key(|broker| directory.vitals().stuck() == Some(broker.id));
+    // Brokers of 0.1.3 know no verdicts, and would not take the work over.
+    let wrong_clock = directory.vitals().wrong_clock().filter(|_| image.membership().supports(Feature::Undo));
+    let stuck = directory.vitals().stuck();
+    let first = reachable.min_by_key(|broker| (stuck == Some(broker.id), wrong_clock == Some(broker.id)));
     first.map(|broker| broker.id)
 }
 

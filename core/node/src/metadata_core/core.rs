@@ -25,7 +25,7 @@ use super::event::{MetadataEffect, MetadataEvent};
 use super::initial_users::PendingUsers;
 use super::leaders::AwaitingLeaders;
 use super::retiring::RetiringReplicas;
-use super::spread::AwaitingPropagation;
+use super::spread::{AwaitingPropagation, Requester};
 use super::unknown::UnknownLogs;
 use super::{news, replicas};
 
@@ -62,7 +62,7 @@ pub struct MetadataCore {
     /// The published metadata image. It reflects only durable entries.
     image: Arc<Image>,
     /// The calls that wait for an answer, keyed by ticket: the number under which the metadata log knows the command.
-    asked: BTreeMap<u64, ReplyTo>,
+    asked: BTreeMap<u64, Requester>,
     next_ticket: u64,
     /// Whether [`MetadataEffect::Registered`] was sent.
     registered: bool,
@@ -343,7 +343,7 @@ impl MetadataCore {
 
     fn command(&mut self, now: Now, from: ReplyTo, command: Command, out: &mut Vec<MetadataEffect>) {
         self.next_ticket += 1;
-        self.asked.insert(self.next_ticket, from);
+        self.asked.insert(self.next_ticket, Requester::new(from, &command));
         self.run(now, Event::Commit { ticket: self.next_ticket, command }, out);
     }
 
@@ -355,6 +355,7 @@ impl MetadataCore {
         self.initial_users.answered(now.instant, ticket, &result);
         let Some(to) = self.asked.remove(&ticket) else { return };
         if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere() {
+            let (to, result) = to.answer(&self.log, &self.image, epoch, result);
             self.await_leaders(now, to, result, out);
         } else {
             self.spread.hold(now, epoch, to, result);
@@ -469,7 +470,7 @@ impl Core for MetadataCore {
         self.unknown.guard(&self.image, &mut out[earlier..]);
         self.note_registration(out);
         self.propose_initial_users(now, out);
-        for (to, result) in self.spread.release(now, self.log.applied_everywhere()) {
+        for (to, result) in self.spread.release(now, &self.log, &self.image) {
             self.await_leaders(now, to, result, out);
         }
         if self.serving {

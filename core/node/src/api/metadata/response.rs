@@ -204,7 +204,8 @@ fn response(
     };
     let operations = if options.cluster_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
-    let avoid = referral::is_unfit(cx).then(|| Bytes::copy_from_slice(&cx.settings.broker_id.0.to_be_bytes()));
+    let avoid = if referral::is_unfit(cx) { Some(cx.settings.broker_id) } else { cx.directory.vitals().wrong_clock() };
+    let avoid = avoid.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes()));
     MetadataResponse::default()
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))

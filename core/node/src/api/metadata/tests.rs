@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::MetadataResponse;
 use millrace_cluster::leaders::Hint;
-use millrace_cluster::vitals::Handicap;
+use millrace_cluster::vitals::{Degradation, Handicap, Symptom};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CreateTopics, NewTopic};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use uuid::Uuid;
@@ -324,6 +324,23 @@ fn a_stuck_broker_answers_that_it_is_not_the_controller_and_then_closes_the_conn
     world.send(connection, 5, 2, &deletion);
     world.run();
     assert!(world.closed(connection).is_some() && world.shared.directory.image().topic("a").is_some());
+}
+
+#[test]
+fn commands_and_the_work_in_the_store_avoid_a_wrong_clock() {
+    let mut admin = Admin::new(&[]);
+    admin.broker(2);
+    admin.world.finalize();
+    let cases = [(1_u8, false, true, 2), (1, true, true, 1), (2, false, true, 1), (1, false, false, 1)];
+    for (wrong, is_over, has_peer, executor) in cases {
+        admin.world.set_reachable(2, has_peer);
+        let (broker, symptom) = (BrokerId(i32::from(wrong)), Symptom::Clock(3_600_000));
+        let directory = &admin.world.shared.directory;
+        directory.vitals().set_degraded(vec![Degradation { broker, symptom, is_over, is_drained: true }]);
+        assert_eq!(crate::host::executor(directory), Some(BrokerId(executor)));
+        let response = admin.request(12, &request(&[]));
+        assert_eq!(response.unknown_tagged_fields.get(&10_006).map(|id| id[3]), (!is_over).then_some(wrong));
+    }
 }
 
 #[test]

@@ -45,6 +45,8 @@ struct Cluster {
     stored: Vec<TopicPartition>,
     /// The broker that hosts only witnesses, if there is one.
     witness: Option<i32>,
+    /// The feature level with which the brokers register.
+    level: u16,
     now: Now,
     token: u64,
 }
@@ -53,13 +55,14 @@ fn directory(id: i32) -> DirectoryId {
     DirectoryId::from_u128(u128::try_from(id).unwrap() + 100)
 }
 
-fn core(process: Proposer, role: BrokerRole, journal: &[Bytes]) -> MetadataCore {
+fn core(process: Proposer, role: BrokerRole, level: u16, journal: &[Bytes]) -> MetadataCore {
     let (id, incarnation) = (process.broker.0, process.incarnation);
     let member = Member { host: "h".to_owned(), port: 1 };
     let mut options = options(u128::try_from(id).unwrap() << 64 | u128::from(incarnation), incarnation);
     options.broker.id = BrokerId(id);
     options.broker.directory = process.directory;
     options.broker.role = role;
+    options.broker.feature_level = level;
     options.members = Members::new((1..=3).map(|id| (BrokerId(id), member.clone())).collect());
     MetadataCore::new(options, journal).unwrap()
 }
@@ -68,6 +71,10 @@ impl Cluster {
     /// Starts three brokers that can reach each other, but have not created the cluster yet. `witness` is the broker
     /// that stores no records, if any.
     fn new(witness: Option<i32>) -> Self {
+        Self::of_level(witness, 0)
+    }
+
+    fn of_level(witness: Option<i32>, level: u16) -> Self {
         let mut cluster = Self {
             nodes: BTreeMap::new(),
             mailbox: VecDeque::new(),
@@ -75,6 +82,7 @@ impl Cluster {
             left: Vec::new(),
             stored: Vec::new(),
             witness,
+            level,
             now: Now::default(),
             token: 0,
         };
@@ -102,7 +110,7 @@ impl Cluster {
         let process = Proposer { broker: BrokerId(id), directory, incarnation };
         let node = Node {
             process,
-            core: core(process, role, &journal).with_left_behind(std::mem::take(&mut self.left)),
+            core: core(process, role, self.level, &journal).with_left_behind(std::mem::take(&mut self.left)),
             journal,
             replicas: BTreeMap::new(),
             witnesses: BTreeMap::new(),
@@ -360,6 +368,38 @@ fn an_answer_waits_a_second_for_a_slow_broker() {
     cluster.silent.clear();
     cluster.pass(2_000);
     assert_eq!(cluster.nodes[&3].core.image().hash(), cluster.nodes[&1].core.image().hash());
+}
+
+/// Switches conditions on through broker 1, and returns the error.
+fn enable_conditions(cluster: &mut Cluster, name: &str) -> Option<ErrorCode> {
+    let operation = ConfigOperation::Replace(vec![("conditional.append.enable".to_owned(), Some("true".to_owned()))]);
+    let resources = vec![ResourceChange { resource: ConfigResource::Topic(name.to_owned()), operation }];
+    let token = cluster.send(1, Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+    cluster.pass(2_000);
+    let Some(CommandResult::SetConfigs(results)) = cluster.answer(1, token) else { panic!("no answer") };
+    results[0].1.as_ref().err().map(|error| error.code)
+}
+
+#[test]
+fn conditions_are_confirmed_only_when_the_replicas_have_them() {
+    let mut cluster = Cluster::of_level(None, millrace_metadata::membership::FEATURE_LEVEL);
+    cluster.pass(10_000);
+    for (name, broker) in [("fast", 2), ("slow", 3)] {
+        cluster.create(1, NewTopic { assignments: vec![(0, vec![BrokerId(broker)])], ..NewTopic::with_defaults(name) });
+    }
+    cluster.pass(3_000);
+    cluster.silent.insert(3);
+    let late = Some(ErrorCode::RequestTimedOut);
+    assert_eq!(["fast", "slow", "slow"].map(|name| enable_conditions(&mut cluster, name)), [None, late, late]);
+    cluster.silent.clear();
+    cluster.pass(3_000);
+    assert_eq!(enable_conditions(&mut cluster, "slow"), None);
+}
+
+#[test]
+fn an_early_confirmation_of_conditions_is_noticed() {
+    let rule = (Mutation::ConfirmConditionsEarly, conditions_are_confirmed_only_when_the_replicas_have_them as fn());
+    assert_noticed("an_early_confirmation_of_conditions_is_noticed", &[rule]);
 }
 
 #[test]
