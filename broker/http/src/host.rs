@@ -134,6 +134,10 @@ impl Host for RealHost {
         self.keys.current()
     }
 
+    fn single_broker_flush_time(&self) -> Option<Duration> {
+        self.shared.single_broker_flush_time()
+    }
+
     fn concerns(&self) -> Vec<Concern> {
         self.shared.concerns()
     }

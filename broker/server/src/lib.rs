@@ -14,6 +14,7 @@ pub mod descriptors;
 mod election_log;
 pub mod error;
 mod file_watcher;
+mod flush_watch;
 pub mod inbox;
 pub mod life;
 mod listener;

@@ -115,6 +115,10 @@ pub trait Host: Send + Sync {
     fn why_not_ready(&self) -> Option<String> {
         None
     }
+    /// The time that flushes of records have taken lately, if this is the only broker.
+    fn single_broker_flush_time(&self) -> Option<Duration> {
+        None
+    }
     /// The problems with this broker's certificates, keys and pools.
     fn concerns(&self) -> Vec<Concern> {
         Vec::new()

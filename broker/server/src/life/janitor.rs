@@ -44,6 +44,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
             tokio::time::sleep(MAINTENANCE_INTERVAL).await;
             recorder.run_upkeep();
             sums.read_pools();
+            sums.sample_flushes();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
             sums.node.remote.sweep(sums.clock.instant());

@@ -21,6 +21,7 @@ use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::config::Members;
 use crate::election_log::ReplicationLogger;
+use crate::flush_watch::FlushWatch;
 use crate::metrics::{Concerns, MetricHandles};
 use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 use crate::peer::tls::PeerTls;
@@ -62,6 +63,7 @@ pub struct ServerState {
     pub life: LifeState,
     concerns: Concerns,
     pool_watch: PoolWatch,
+    flush_watch: FlushWatch,
 }
 
 /// The parts of [`ServerState`] that exist before the arbiters.
@@ -128,6 +130,7 @@ impl ServerState {
             life: LifeState::default(),
             concerns: Concerns::current(),
             pool_watch: PoolWatch::default(),
+            flush_watch: FlushWatch::default(),
             node: parts.node,
             arbiters,
         })
@@ -136,6 +139,16 @@ impl ServerState {
     /// Returns the current state of each pool that has a limit.
     pub fn read_pools(&self) -> Vec<PoolState> {
         self.pool_watch.read(&self.node.pools, self.clock.instant())
+    }
+
+    /// Notes the flushes of records since the last call.
+    pub(crate) fn sample_flushes(&self) {
+        self.flush_watch.sample(self.storage.threads.stats().snapshot(), self.clock.instant());
+    }
+
+    /// Returns the time that flushes of records have taken lately, if this is the only broker.
+    pub fn single_broker_flush_time(&self) -> Option<Duration> {
+        self.flush_watch.flush_time(self.clock.instant()).filter(|_| !self.peers.has_other_brokers())
     }
 
     /// Returns the problems with this broker's certificates, keys and pools.

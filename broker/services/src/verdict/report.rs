@@ -194,7 +194,7 @@ impl Report {
             tls_failures: directory.observed().tls_failures(),
             clock_hold: directory.clock().last_hold().map(|hold| hold.to_string()),
             leaders: Leaders::new(),
-            slow_flush: u64::try_from(directory.vitals().flush_time().as_millis()).ok().filter(|ms| *ms >= 1_000),
+            slow_flush: None,
             defaults: COMPARED
                 .iter()
                 .map(|key| (key.name.to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))
@@ -244,7 +244,10 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
     let (host, now) = (caller.host.clone(), caller.host.instant());
     let own = move || {
+        let of_heartbeats = caller.node.directory.vitals().flush_time();
+        let flush_time = caller.host.single_broker_flush_time().unwrap_or(of_heartbeats);
         to_json(&Report {
+            slow_flush: u64::try_from(flush_time.as_millis()).ok().filter(|ms| *ms >= 1_000),
             not_ready: caller.host.why_not_ready(),
             concerns: [caller.host.concerns(), crate::full_queues::concerns(&caller.node.directory)].concat(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
