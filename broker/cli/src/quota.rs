@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use clap::{ArgGroup, Args, Subcommand};
 use millrace_client::Admin;
-use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -190,17 +190,21 @@ impl Listed {
     }
 }
 
+/// Whether the broker states that the user may not see all quotas. Kafka and older releases do not answer this.
+async fn sees_only_own(admin: &Admin) -> bool {
+    let session: Value = through(admin, "GET", "session").await.unwrap_or_default();
+    let needed = Value::from(Operation::DescribeConfigs.name());
+    session["cluster_operations"].as_array().is_some_and(|allowed| !allowed.contains(&needed))
+}
+
 async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
-    let quotas = match admin.describe_quotas().await {
-        // Kafka's request shows all quotas or none.
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            let own: Vec<Listed> = through(admin, "GET", "quotas").await.map_err(|_| error)?;
-            crate::complain(
-                "only your own limits and the defaults are shown; all need DESCRIBE_CONFIGS on the cluster",
-            );
-            own.into_iter().map(Listed::resolve).collect()
-        }
-        all => all?,
+    // Kafka's request shows all quotas or none, and the audit log would record its refusal.
+    let quotas = if sees_only_own(admin).await {
+        let own: Vec<Listed> = through(admin, "GET", "quotas").await?;
+        crate::complain("only your own limits and the defaults are shown; all need DESCRIBE_CONFIGS on the cluster");
+        own.into_iter().map(Listed::resolve).collect()
+    } else {
+        admin.describe_quotas().await?
     };
     if connect.json {
         return quotas.iter().try_for_each(|(entity, rates)| connect.print(&document(entity, rates), String::new));

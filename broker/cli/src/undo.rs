@@ -112,6 +112,7 @@ pub(super) async fn restore_topic(
                 format!("  in place of any present {name}, whose records after its last restore point are lost")
             }),
         );
+        lines.push("  without the transactions that ended later, even if other topics have their records".to_owned());
         let ranges = partitions.iter().enumerate();
         lines.extend(ranges.map(|(number, one)| format!("  partition {number}: offsets {} to {}", one.start, one.end)));
         lines.extend((!groups.is_empty()).then(|| format!("  with the offsets of: {}", groups.join(", "))));
@@ -166,6 +167,9 @@ pub(super) async fn restore_group(
         }
         let skipped = done["skipped"].as_array().into_iter().flatten();
         lines.extend(skipped.map(|name| format!("skipped {}: the topic of the point was deleted", text(name))));
+        let unchecked = done["unchecked"].as_array().into_iter().flatten();
+        let risk = "if its log has lost records since the point, these offsets may skip newer ones";
+        lines.extend(unchecked.map(|name| format!("not checked {}: {risk}", text(name))));
         lines.extend(done["blocked_by"].as_str().map(str::to_owned));
         lines
     })

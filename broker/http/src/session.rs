@@ -66,7 +66,7 @@ pub(crate) struct SessionOptions {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(describe, RouteAccess::Login),
+        Route::new(describe, RouteAccess::Login).for_commands(),
         Route::new(begin, RouteAccess::Nothing),
         Route::new(end, RouteAccess::Login),
     ]

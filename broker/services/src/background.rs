@@ -14,6 +14,7 @@ fn questions() -> Vec<Question> {
     let modules = [
         crate::adoption::questions(),
         crate::backup::questions(),
+        crate::backup::continuity::questions(),
         crate::broker_details::questions(),
         crate::console_sessions::questions(),
         crate::history::questions(),

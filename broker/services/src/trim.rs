@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use millrace_ask::LATEST;
+use millrace_metadata::kinds;
 use millrace_metadata::stakes::{self, Place};
 use millrace_types::{BrokerId, ErrorCode, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -43,9 +44,10 @@ pub struct Trimmed {
 /// Deletes records. Nothing is deleted unless all partitions have a leader, and a time is found in all of them.
 pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static, Vec<Trimmed>> {
     Box::pin(async move {
-        // The response of DeleteRecords has no message that could name the rule.
+        // The response of DeleteRecords has no message that could name the reason.
         let image = caller.node.directory.image();
-        let rule = image.defaults().rules.check_deletion(&name).err();
+        let deletion = kinds::Request::DeleteRecords { passes_corruption: false };
+        let refusal = image.topic(&name).and_then(|topic| kinds::check(&image, topic, deletion).err());
         let topic = image.topic(&name).filter(|topic| topic.settings.delete);
         let has_jobs =
             topic.is_some_and(|topic| !stakes::of_deletion(&image, topic, Place::Topic(topic.id)).is_empty());
@@ -56,14 +58,14 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
             let response = caller.ask(leader, &request, 2).await?;
             for one in response.topics.into_iter().flat_map(|topic| topic.partitions) {
                 let (partition, code) = (one.partition_index, ErrorCode::from_code(one.error_code));
-                let why = match (code, &rule) {
-                    (ErrorCode::PolicyViolation, Some(rule)) => rule.message.trim_end_matches('.'),
+                let why = match (code, &refusal) {
+                    (_, Some(refusal)) if refusal.code == code => refusal.message.trim_end_matches('.'),
                     (ErrorCode::PolicyViolation, None) if has_jobs => {
                         "the records include unfinished or dead jobs of a queue; to force their deletion, first set \
                          queue.guard.enable=false for the topic"
                     }
                     (ErrorCode::PolicyViolation, None) => {
-                        "its cleanup.policy lacks `delete`, or it is a mirror or an internal topic"
+                        "the leader refuses, although this broker's metadata allow the deletion, so try again"
                     }
                     _ => code.message(),
                 };

@@ -27,12 +27,15 @@ fn records_and_offsets_are_deleted_and_a_doubtful_request_deletes_nothing() {
     let size = sizes["topics"].as_array().expect("topics").iter().find(|topic| topic["name"] == "t").expect("t");
     assert!(size["bytes"].as_i64() > Some(9 * 61) && size["brokers"]["3"].as_i64() > Some(0), "{sizes}");
 
+    shell.run("topic create c --partitions 1 --config cleanup.policy=compact", 0);
+    shell.run("consume c --from-beginning --exit-at-end", 0);
     for (line, code, cause) in [
         ("t --before 2", 5, "name the partition"),
         ("t --partition 0 --before 4", 5, "ends at offset 3"),
         ("t --partition 0 --before -1", 5, "`before` takes"),
         ("t --partition 3 --before end", 4, "no partition 3"),
         ("u --before end", 4, "no topic u"),
+        ("c --before end", 5, "The cleanup.policy of topic 'c' lacks delete"),
     ] {
         assert!(shell.run(&format!("topic delete-records {line}"), code).contains(cause), "{line}");
     }

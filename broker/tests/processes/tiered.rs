@@ -171,8 +171,46 @@ fn a_copy_uploads_only_after_its_original_and_points_keep_the_records_of_its_emp
 
     let copy = site.start("old.copy", &[]);
     await_health(&copy, "incomplete: partition 1 of t: the partition is empty");
-    await_health(&copy, "topic restore TOPIC --replace");
+    await_health(&copy, "topic restore TOPIC --replace --before now --accept-loss");
     assert!(copy.connect().metadata(TOPIC).partitions[0].leader_epoch > 5_000);
     let newest = site.files("old/points").into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "json"));
     assert!(!std::fs::read_to_string(newest.expect("a point")).expect("read").contains("forgotten"));
+    site.ends(&copy, "topic restore t --replace --before now --accept-loss --dry-run", 0, "1: offsets 0 to 1");
+}
+
+#[test]
+fn new_records_on_old_directories_hide_no_loss_from_the_health_or_a_restored_group() {
+    let site = Site::new();
+    let original = site.start("old", &[]);
+    create(&original, TOPIC, 2, &[TIERED]);
+    create(&original, "local", 1, &[]);
+    for topic in [TOPIC, "local"] {
+        assert_eq!(original.connect().produce(topic, 0, &["early"]), Ok(0));
+        crate::common::commit(&mut original.connect(), "g", topic, 0, 1);
+    }
+    site.ok(&original, "backup create --name early");
+    assert!(original.stop().success());
+    let copied =
+        std::process::Command::new("cp").arg("-a").args(["old", "old.copy"].map(|name| site.path(name))).status();
+    assert!(copied.expect("cp runs").success());
+    std::fs::write(site.path("old.copy/restored.json"), "").expect("declared");
+
+    let write = |name: &str| {
+        let broker = site.start(name, &[]);
+        for partition in 0..2 {
+            until("a write", || broker.connect().produce(TOPIC, partition, &[name]).ok());
+        }
+        broker
+    };
+    let original = write("old");
+    crate::common::commit(&mut original.connect(), "g", TOPIC, 0, 2);
+    site.ok(&original, "backup create --name late");
+    original.kill();
+    site.shorten_watch("old");
+
+    let copy = write("old.copy");
+    await_health(&copy, "partition 1 of t: the partition has begun again");
+    site.ends(&copy, "group restore g --point late", 5, "partition 0 of t has lost records");
+    let restored = site.ends(&copy, "group restore g --point early", 0, "not checked local");
+    assert!(!restored.contains("not checked t"), "{restored}");
 }

@@ -86,7 +86,7 @@ fn a_topic_returns_under_another_name_or_in_place_of_the_present_one() {
     site.ends(&broker, "topic restore t --point first --as u --config retention.ms=3d", 0, "offsets 0 to 3");
     site.ends(&broker, "topic describe u --json", 0, "259200000");
     assert_eq!(["t", "u"].map(|name| site.records(&broker, name).len()), [4, 3]);
-    site.ok(&broker, "topic restore t --point first --replace");
+    site.ends(&broker, "topic restore t --point first --replace", 0, "without the transactions that ended later");
     assert_eq!(site.records(&broker, "t"), saved);
 }
 

@@ -75,7 +75,11 @@ async function undoReset(visit, cluster, audit) {
   await moveGroup(cluster, 0);
   await openPoint(visit);
   await visit.page.locator("main").getByRole("link", { name: "Groups", exact: true }).click();
+  // The broker can check this tiered topic, so a mock answers the dialog's first dry run.
+  const unchecked = (route) => route.fulfill({ json: { unchecked: ["plain"] } });
+  await visit.page.route("**/groups/auditors/restore", unchecked, { times: 1 });
   await visit.click("Restore auditors");
+  await visit.see("Not checked: plain.", "dialog .note.warn");
   await visit.click("Preview");
   await visit.see("journal-0: 0 → 2", "dialog");
   assert.deepEqual(await committed(cluster), [0]);

@@ -41,6 +41,9 @@ pub struct GroupRestore {
     point: String,
     /// The topics that were deleted since the point. Another topic of the same name keeps its offsets.
     skipped: Vec<String>,
+    /// The topics whose logs cannot be compared with the point, as without tiering. If one has lost records since the
+    /// point, its offsets may skip newer records.
+    unchecked: Vec<String>,
     /// The offsets.
     #[serde(flatten)]
     reset: ResetResult,
@@ -102,6 +105,7 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
             ))));
         }
         drop(kept);
+        let unchecked = super::continuity::check(&caller, &point, &offsets, group.is_share).await?;
         drop(point);
         let skipped = Vec::from_iter(others.into_iter().map(|(topic, ..)| topic).collect::<BTreeSet<_>>());
         if offsets.is_empty() {
@@ -119,6 +123,6 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
         if group.is_share && !order.dry_run {
             resume(&caller, &id, offsets).await?;
         }
-        Ok(GroupRestore { point: path, skipped, reset })
+        Ok(GroupRestore { point: path, skipped, unchecked, reset })
     })
 }

@@ -2,6 +2,7 @@
 
 mod broker;
 mod contents;
+pub(crate) mod continuity;
 mod group;
 mod outlook;
 mod points;

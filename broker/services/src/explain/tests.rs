@@ -307,6 +307,19 @@ fn the_voters_are_those_of_the_newest_configuration() {
 }
 
 #[test]
+fn a_restore_is_advised_only_if_no_replica_has_records() {
+    fn wiped(fixture: &mut Fixture) -> &mut Fixture {
+        fixture.partition.wiped = ids(&[1, 2, 3]);
+        fixture.behind(1, 50_000).behind(2, 50_000).depose()
+    }
+    check(&[
+        (|s| wiped(s.behind(3, 50_000)), Health::Unavailable, "and it has 0", &["topic restore t --replace", "!force"]),
+        (wiped, Health::Unavailable, "and it has 1", &["--voters 3 ", "!topic restore"]),
+        (|s| wiped(s.stop(3)), Health::Unavailable, "and it has 0", &["Start broker 3.", "!topic restore"]),
+    ]);
+}
+
+#[test]
 fn a_missing_leader_is_explained() {
     const NONE: Health = Health::Unavailable;
     check(&[

@@ -35,6 +35,7 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
         };
         findings.wait(Health::Unavailable, &awaited);
         advise_force(findings, &able);
+        advise_restore(findings);
     } else if let Some(cut) = cuts.first().filter(|_| candidates.all(|id| supporters(id) < majority)) {
         findings.wait(Health::Unavailable, cut);
     } else if able.iter().filter(|id| !is_corrupt(id)).count() < majority {
@@ -88,6 +89,21 @@ fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
     findings.say(format!("The last leader had only {holders} in sync, so the others may lack acknowledged records."));
     findings.wait(Health::Unavailable, &format!("a replica with all acknowledged records, on {holders}"));
     advise_force(findings, able);
+}
+
+/// Names the way on if all replicas have lost their disks. An only replica returns from the store by itself (rule B22).
+fn advise_restore(findings: &mut Findings<'_>) {
+    let (name, partition) = (&findings.topic.name, findings.partition);
+    let assignment = &partition.assignment;
+    let is_lost =
+        |id: &BrokerId| partition.wiped.contains(id) && partition.reports.get(id).is_some_and(|one| one.log_end == 0);
+    if assignment.reassignment.is_none() && assignment.replicas.len() > 1 && assignment.replicas.iter().all(is_lost) {
+        findings.advise(format!(
+            "Only if all old disks are lost for good: first recover the topic's partitions that still have a replica. \
+             Stop its clients, run `millrace backup create`, and then `millrace topic restore {name} --replace --before \
+             now --accept-loss`. A topic without a backup must be deleted and created again."
+        ));
+    }
 }
 
 fn advise_force(findings: &mut Findings<'_>, able: &[BrokerId]) {

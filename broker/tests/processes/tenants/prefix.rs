@@ -124,5 +124,19 @@ fn a_team_locks_explains_and_sees_its_quota() {
         assert!(!text.contains("blue") && !text.contains("unknown"), "{line}: {text}");
     }
     let (_, refusal) = teams.http("red", "DELETE", "topics/red.millrace-locks", "");
-    assert!(refusal.contains("earlier tokens"), "{refusal}");
+    assert!(refusal.contains("held locks free"), "{refusal}");
+}
+
+#[test]
+fn a_list_of_quotas_is_not_audited_as_denied() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("audit.log");
+    let teams = Teams::start(&[&format!("audit.log.file={}", path.display())]);
+    for (user, is_partial) in [("red", true), ("admin", false)] {
+        let (code, text) = teams.cli(user, "quota list");
+        assert_eq!((code, text.contains("only your own")), (0, is_partial), "{text}");
+    }
+    assert!(teams.broker.stop().success());
+    let log = std::fs::read_to_string(path).expect("an audit log");
+    assert!(log.contains("User:red") && !log.contains("denied"), "{log}");
 }

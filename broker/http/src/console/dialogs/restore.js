@@ -51,7 +51,8 @@ export function restoreTopic(point, { name, deleted }) {
   };
   openForm({
     title: `Restore ${name}`,
-    text: `It returns as of ${dateTime(point.taken_at)}. Under its own name, its groups get their offsets back.`,
+    text: `It returns as of ${dateTime(point.taken_at)}. Under its own name, its groups get their offsets back. ` +
+      "It lacks the transactions that ended later, even if other topics have their records.",
     fields: ({ target, replace }) => [
       field("target", "Name", { value: deleted ? name : `${name}-restored`, required: true }),
       field("replace", "Delete the topic that has this name now", { type: "checkbox" }),
@@ -68,6 +69,20 @@ export function restoreTopic(point, { name, deleted }) {
   });
 }
 
+/** Names the topics in which the broker cannot check that the point's offsets still mean the same records. */
+class Unchecked extends Component {
+  async componentDidMount() {
+    // The dialog's buttons show a refusal.
+    const { unchecked } = await this.props.dryRun().catch(() => ({}));
+    this.setState({ unchecked });
+  }
+
+  render(_, { unchecked = [] }) {
+    return unchecked.length > 0 && h(Note, { tone: "warn" }, `Not checked: ${unchecked.join(", ")}. `,
+      "If such a topic has lost records since the point, these offsets may skip newer ones.");
+  }
+}
+
 export function restoreGroup(point, { id, topics }) {
   const order = ({ topic }, isDry) => ask(at`groups/${id}/restore`,
     { method: "POST", body: { point: point.path, topic: topic || null, dry_run: isDry } });
@@ -81,9 +96,10 @@ export function restoreGroup(point, { id, topics }) {
   openForm({
     title: `Restore the offsets of ${id}?`,
     text: `The group moves to its offsets of ${dateTime(point.taken_at)}. It must have no members.`,
-    fields: () => [
+    fields: ({ topic = "" }) => [
       field("topic", "Topic", { options, value: "" }),
       skipped.length > 0 && h(Note, null, `Deleted since, and so skipped: ${skipped.join(", ")}`),
+      h(Unchecked, { key: `unchecked ${topic}`, dryRun: () => order({ topic }, true) }),
     ],
     other: ["Preview", preview], action: "Restore", danger: true,
     submit: async (values) => {
