@@ -122,6 +122,8 @@ impl World {
         let Some(ghost) = self.ghosts.get(&partition) else { return Vec::new() };
         let mirror = |key| self.members().find(|machine| machine.key == Some(key))?.mirrors.get(&partition);
         let voters = ghost.newest.iter().flat_map(|members| members.data_voters());
+        // Only a fault lets a replica leave early, so it was not in sync. It must keep its log until the move ends.
+        let voters = voters.chain(self.early_leavers(partition).into_iter().filter(|_| !self.options.faults.is_calm()));
         let end = |key| mirror(key).map_or(0, |mirror| acknowledged(ghost, mirror, high_watermark));
         voters.map(|key| if self.gone.contains(&key) { -1 } else { end(key) }).collect()
     }
