@@ -16,6 +16,8 @@ pub const ADMIN: Account = Account { user: "admin", password: Password(0) };
 pub const WORKER: Account = Account { user: "worker", password: Password(1) };
 /// A user with a valid password, to whom no ACL grants anything.
 pub const OUTSIDER: Account = Account { user: "stranger", password: Password(2) };
+/// The user who takes all the memory that it can get. It owns the groups that begin with its name.
+pub const GREEDY: Account = Account { user: "greedy", password: Password(2) };
 /// The user whose rights and password come and go.
 pub const GUEST: &str = "guest";
 /// The passwords that the guest has during the faults.
@@ -69,11 +71,12 @@ impl Password {
 
 /// Returns the content of every broker's `initial.users.file`.
 #[must_use]
-pub fn initial_users(mechanism: ScramMechanism) -> InitialUsers {
+pub fn initial_users(mechanism: ScramMechanism, has_greedy_user: bool) -> InitialUsers {
     let user = |Account { user, password }| {
         let (salt, iterations) = (password.salt(), ScramMechanism::MIN_ITERATIONS);
         let credential = derive_credential(mechanism, password.salted(mechanism).expose(), salt, iterations);
         UserCredential { name: String::from(user), mechanism, credential }
     };
-    InitialUsers { users: [ADMIN, WORKER, OUTSIDER].map(user).into() }
+    let all = [ADMIN, WORKER, OUTSIDER].into_iter().chain(has_greedy_user.then_some(GREEDY));
+    InitialUsers { users: all.map(user).collect() }
 }

@@ -5,6 +5,7 @@ use std::ops::{AddAssign, Range};
 
 /// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, from [`Case::Copied`] on one of
 /// adoption, from [`Case::CorruptSegment`] on one of corruption, and from [`Case::Point`] on one of restores.
+/// Those of an upgrade with all features begin at [`Case::Downgraded`].
 #[derive(Debug, Clone, Copy)]
 pub enum Case {
     /// An object with records or a page has reached the store.
@@ -137,10 +138,20 @@ pub enum Case {
     UndoneOffset,
     /// A cluster with the id of a lost one has taken points.
     ReusedId,
+    /// All brokers have returned to the last release.
+    Downgraded,
+    /// The upgrade was finalized after that.
+    Finalized,
+    /// A broker with a lasting fault was drained.
+    Drained,
+    /// The careless operator has made a mistake before the finalization.
+    EarlyMistake,
+    /// The greedy user was refused, and another one was served.
+    Crowded,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 65] = [
+const NAMES: [&str; 70] = [
     "uploads",
     "pages",
     "remote reads",
@@ -206,6 +217,11 @@ const NAMES: [&str; 65] = [
     "undos with a new name",
     "offsets of undos",
     "reused cluster ids",
+    "returns to the last release",
+    "finalizations",
+    "drained brokers",
+    "mistakes during an upgrade",
+    "full shares of a pool",
 ];
 
 /// How often each [`Case`] has happened.
@@ -235,9 +251,9 @@ impl Coverage {
 
     /// The indexes of the cases of the sweep's kind.
     fn own(&self) -> Range<usize> {
-        let [keys, adoption, corruption, restore] =
-            [Case::Grant, Case::Copied, Case::CorruptSegment, Case::Point].map(|case| case as usize);
-        let own = [keys..adoption, adoption..corruption, corruption..restore, restore..NAMES.len()]
+        let [keys, adoption, corruption, restore, upgrade] =
+            [Case::Grant, Case::Copied, Case::CorruptSegment, Case::Point, Case::Downgraded].map(|case| case as usize);
+        let own = [keys..adoption, adoption..corruption, corruption..restore, restore..upgrade]
             .into_iter()
             .find(|own| self.0[own.start] > 0);
         own.unwrap_or(0..keys)

@@ -16,6 +16,7 @@ mod restore;
 mod security;
 mod share;
 mod tiered;
+mod upgrade;
 
 pub use adoption::{AdoptionOptions, LONG_RETENTION_MS, Mishap, Source};
 pub(crate) use cluster::rack_name;
@@ -31,6 +32,7 @@ pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
 pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
+pub use upgrade::{LAST_LEVEL, SLOW_LETTERS, SLOW_WORKERS, UPGRADING_DIGITS, UpgradeOptions};
 
 use std::fmt;
 
@@ -233,8 +235,10 @@ pub struct Options {
     pub adoption: Option<AdoptionOptions>,
     /// The restore points and the applications; `None` if the run loses no cluster.
     pub restore: Option<RestoreOptions>,
-    /// The lasting fault; `None` if the run has none, and its brokers have no vitals.
+    /// The lasting fault; `None` if the run does not judge the service under one.
     pub degraded: Option<DegradedOptions>,
+    /// The upgrade of a cluster with all features, and its further actors; `None` if the run has none.
+    pub upgrade: Option<UpgradeOptions>,
 }
 
 impl Options {
@@ -299,9 +303,16 @@ impl Options {
 
     /// Sets the options that follow from the number of the seed, since a draw would change the runs of stored seeds.
     pub(crate) fn vary(&mut self, seed: u64, profile: Profile, kinds: Kinds) {
+        if profile == Profile::Everything && kinds == Kinds::All && UPGRADING_DIGITS.contains(&(seed % 10)) {
+            *self = Self::draw_upgrade(seed);
+        }
         self.choose_old_level(seed);
         self.widen_jobs(seed);
         self.restore.iter_mut().for_each(|own| own.has_slow_points = seed % 10 == 9);
+        if profile == Profile::Drawn && seed >= 1_000_000 && seed % 4 == 3 {
+            // Replicas take this time from the configuration, not from `timing`.
+            self.cluster.lag_max = Some(self.cluster.timing.lag_max);
+        }
         if profile == Profile::Membership {
             self.abandon_pairs(seed);
         }
@@ -391,6 +402,7 @@ impl Options {
             adoption: None,
             restore: None,
             degraded: None,
+            upgrade: None,
         }
     }
 

@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use millrace_sim::invariant::jobs::JobCase;
 use millrace_sim::mutation::{self, Catcher};
-use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Options, Origin, Profile};
+use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Options, Origin, Profile, UPGRADING_DIGITS};
 use millrace_sim::sweep::Sweep;
-use millrace_sim::{Case, Changes, Coverage, Guarded, Reached, Report, Shared};
+use millrace_sim::{Case, Changes, Counts, Coverage, Guarded, Reached, Report, Shared};
 use millrace_support::SeededRng;
 
 /// The allocator of the simulator's binary, for the same reason.
@@ -150,6 +151,11 @@ fn brokers_join_and_leave_in_the_first_seeds() {
 }
 
 #[test]
+fn an_absent_replica_moves_to_the_broker_of_its_witness() {
+    assert!((2_121..2_400).step_by(2).any(|seed| checked(seed, Profile::Membership).counts.changes.short > 0));
+}
+
+#[test]
 fn clusters_are_upgraded_from_every_feature_level() {
     let is_upgrade = |seed: &u64| {
         let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Membership, Kinds::All);
@@ -224,6 +230,19 @@ fn one_run_has_all_features() {
     let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
     let more = [Case::Upload, Case::RemoteRead, Case::Grant].map(|case| counts.coverage.of(case));
     assert!(!cases.contains(&0) && !more.contains(&0), "a feature is missing: {counts:?}");
+}
+
+#[test]
+fn all_features_meet_in_an_upgrade_with_a_return() {
+    use Case::{Crowded, Downgraded, Drained, EarlyMistake, Finalized, Grant, RemoteRead, Undo};
+    let mut counts = Counts::default();
+    let is_complete = (0..30).filter(|seed| UPGRADING_DIGITS.contains(&(seed % 10))).any(|seed| {
+        counts += checked(seed, Profile::Everything).counts;
+        let cases = [Downgraded, Finalized, Drained, EarlyMistake, Undo, Crowded, Grant, RemoteRead];
+        let more = [counts.jobs.of(JobCase::Slow), counts.reached.committed, counts.shared.decided];
+        cases.into_iter().all(|case| counts.coverage.of(case) > 0) && !more.contains(&0)
+    });
+    assert!(is_complete, "a case is missing: {}\n{counts:?}", counts.coverage);
 }
 
 #[test]

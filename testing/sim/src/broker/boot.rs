@@ -329,7 +329,7 @@ fn metadata(
         seed: u128::from(rng.number()) << 64 | u128::from(rng.number()),
     };
     let core = MetadataCore::new(options, &records).map_err(|error| error.to_string())?;
-    Ok((core.with_initial_users(start.security.map(|own| initial_users(own.mechanism))), journal))
+    Ok((core.with_initial_users(start.security.map(|own| initial_users(own.mechanism, own.has_greedy_user))), journal))
 }
 
 fn members(start: &Start<'_>, joined: Option<&Joined>) -> Members {

@@ -149,6 +149,8 @@ pub struct Deliveries {
     pub log: ShareLog,
     /// The members that have asked to close a share session.
     pub closers: BTreeSet<String>,
+    /// Whether a new leader may end the locks of a queue too, as it does before the finalization of an upgrade.
+    pub is_upgrading: bool,
     /// The dead letters.
     pub dead_letters: DeadLetters,
     /// The latest time that any broker's wall clock has shown.
@@ -196,7 +198,8 @@ impl Deliveries {
             return violation("finished", format!("{part} {offset} was finished, and is in flight again"));
         }
         let (fresh, is_queue) = (InFlight { count: 0, holder: None, hold: None }, own.queue.is_some());
-        let ends_locks = state.leader_epoch > before.leader_epoch && !(is_queue && before.leader_epoch > 0);
+        let keeps_locks = is_queue && before.leader_epoch > 0 && !self.is_upgrading;
+        let ends_locks = state.leader_epoch > before.leader_epoch && !keeps_locks;
         let known = before.in_flight.iter().map(|(offset, old)| (*offset, old));
         for (offset, old) in known.chain((before.next..state.next).map(|offset| (offset, &fresh))) {
             let new = state.in_flight.get(&offset);

@@ -325,10 +325,10 @@ impl Jobs {
     ///
     /// # Errors
     /// The acceptance has not counted, although nobody has got the job since.
-    pub fn check_accepted(&self, value: Value, member: &str, count: i16) -> Result<(), Violation> {
+    pub fn check_accepted(&self, value: Value, member: &str, count: i16, is_confirmed: bool) -> Result<(), Violation> {
         let Some(job) = self.all.get(&value).filter(|job| self.own.is_calm && !job.past.may_go) else { return Ok(()) };
         // The letter of a dead job may be on its way, and the acceptance is then refused (queues Q12).
-        let alive = job.state.as_ref().filter(|state| !matches!(state.hold, Some(Hold::Dead { .. })));
+        let alive = job.state.as_ref().filter(|state| is_confirmed || !matches!(state.hold, Some(Hold::Dead { .. })));
         let is_open = alive.is_some_and(|state| state.count == count && state.holder.is_none());
         if is_open && job.past.last_holder.as_deref() == Some(member) {
             return self.blame(value, "accepted", "is unfinished after an uncontested acceptance");

@@ -75,7 +75,8 @@ impl Mirrored {
 
     fn check_produced(&self, batch: &Batch, cut: Offset) -> Result<(), String> {
         let Ledger { start, end, .. } = self.ledger;
-        if batch.kind == Kind::Marker(TransactionOutcome::Abort) || self.committing == Some(batch.producer.id) {
+        let is_asked = matches!(batch.kind, Kind::Marker(_)) && self.committing == Some(batch.producer.id);
+        if batch.kind == Kind::Marker(TransactionOutcome::Abort) || is_asked {
             return Ok(());
         }
         let value = batch.records.first().and_then(|record| record.value.as_ref());

@@ -62,6 +62,7 @@ pub mod replayed;
 pub mod reserve;
 pub mod restored;
 pub mod retained;
+pub mod returnable;
 pub mod routed;
 pub mod sequences;
 pub mod served;

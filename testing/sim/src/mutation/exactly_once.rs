@@ -45,6 +45,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::ServeOlderConnections, Simulator),
     (Coordinator::RestartTimeoutAtLoad, Simulator),
     (Coordinator::OverlookLostMarker, COORDINATOR_TESTS),
+    (Coordinator::RepeatDecisionAfterLeap, COORDINATOR_TESTS),
 ];
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
@@ -92,7 +93,9 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::FillerOverEpochs, Simulator),
     (Storage::SwapNotFlushed, Simulator),
-    (Storage::NoSwapNote, Simulator),
+    (Storage::NoSwapNote, Test("storage/src/compaction/tests/crashes.rs: every_broken_rule_of_a_swap_is_noticed")),
+    (Storage::SwapInAnyOrder, Test("storage/src/compaction/tests/crashes.rs: every_broken_rule_of_a_swap_is_noticed")),
+    (Storage::AppendWithoutProducers, Test("core/replica/src/tests/tiering/producers.rs")),
     (Storage::SwapTooLate, STORAGE_TESTS),
     (Storage::SwapTakesAllSpace, STORAGE_TESTS),
     (Storage::CompactToLogEnd, Simulator),

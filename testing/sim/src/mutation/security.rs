@@ -35,6 +35,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::ShareAcrossPrincipals, NODE_TESTS),
     (Node::TopicsNewerThanAcls, NODE_TESTS),
     (Node::IgnoreConditionsWhileCutOff, NODE_TESTS),
+    (Node::ConfirmConditionsEarly, NODE_TESTS),
     (Node::NeverMute, Simulator), // seed 0, muted
     (Node::FetchWithoutTurns, NODE_TESTS),
     (Node::ForgetQuotaDebt, NODE_TESTS),
@@ -52,6 +53,7 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::HostAsSpelled, Simulator),       // seed 1, permitted
     (Metadata::SecurityBeforeFinalize, METADATA_TESTS),
     (Metadata::InitialUsersAgain, METADATA_TESTS),
+    (Metadata::RepeatTokensOfDeletedStore, METADATA_TESTS),
     (Metadata::IgnoreClusterSwitches, Simulator),
     (Metadata::LoosenAgainstDissent, METADATA_TESTS),
     (Metadata::OwnSuperUsersFromAnywhere, METADATA_TESTS),

@@ -35,6 +35,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
 pub(super) const QUEUE_COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::DropDeadJob, Simulator),
     (Coordinator::TrustFailedDeadLetter, Simulator),
+    (Coordinator::WriteDeadLetterDuringDeletion, COORDINATOR_TESTS),
     (Coordinator::RetryAtOnce, Simulator),
     (Coordinator::DeliverWholePage, Simulator),
     (Coordinator::KeepDelayedInMemory, Simulator),

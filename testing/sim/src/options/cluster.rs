@@ -65,6 +65,8 @@ pub struct ClusterOptions {
     pub moves_ms: u64,
     /// Whether a broker that stores records may also be a witness, a voter without records (`witness.placement`).
     pub witness_any: bool,
+    /// `replica.lag.time.max.ms`, unless it is the default.
+    pub lag_max: Option<Duration>,
     /// Number of racks; 0 for none. Consumers can fetch from a replica in their own rack (KIP-392).
     pub racks: u64,
     /// Whether clients write and read the topics that are deleted and recreated.
@@ -115,6 +117,7 @@ impl Default for ClusterOptions {
             scrub: 0,
             moves_ms: 0,
             witness_any: false,
+            lag_max: None,
             racks: 0,
             churned_clients: false,
             timeout: None,
@@ -181,6 +184,7 @@ impl ClusterOptions {
             scrub: 0,
             moves_ms: 0,
             witness_any: false,
+            lag_max: None,
             racks: 0,
             churned_clients: false,
             timeout: None,
@@ -297,7 +301,11 @@ impl Options {
     /// elections.
     #[must_use]
     pub const fn leaders_stay(&self) -> bool {
-        self.faults.is_calm() && !self.moves_replicas() && self.cluster.timeout.is_none() && self.degraded.is_none()
+        self.faults.is_calm()
+            && !self.moves_replicas()
+            && self.cluster.timeout.is_none()
+            && self.degraded.is_none()
+            && self.upgrade.is_none()
     }
 
     /// Whether a permanent topic has a single replica per partition for the whole run.

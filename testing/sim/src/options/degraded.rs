@@ -213,6 +213,6 @@ impl Options {
 
     /// Returns the interval `usual`, or `long` in a run with a lasting fault.
     pub(crate) const fn interval(&self, usual: u64, long: u64) -> u64 {
-        if self.degraded.is_some() { long } else { usual }
+        if self.degraded.is_some() || self.upgrade.is_some() { long } else { usual }
     }
 }

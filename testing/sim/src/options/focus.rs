@@ -97,9 +97,9 @@ impl Options {
         let cluster = &mut self.cluster;
         (cluster.wire_delay, cluster.bandwidth, cluster.drift) = ((50, 1_000), 0, Drift(0));
         (cluster.moves_ms, cluster.witness_any, cluster.corrupt_machine) = (0, false, None);
-        let [session, keepalive, lag] = [200, 50, 100].map(Duration::from_millis);
+        let [session, keepalive, election] = [200, 50, 100].map(Duration::from_millis);
         (cluster.sessions.session_timeout, cluster.sessions.keepalive) = (session, keepalive);
-        (cluster.timing.election_timeout, cluster.timing.lag_max) = (lag, lag);
+        cluster.timing.election_timeout = election;
         for topic in self.topics.iter_mut().filter(|topic| topic.kind != TopicKind::Plain) {
             (topic.replicas, topic.min_in_sync, topic.flush_messages, topic.manual) = (3, 2, 1, false);
         }

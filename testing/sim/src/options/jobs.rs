@@ -98,7 +98,7 @@ impl JobsOptions {
 
     /// The time in which an idle worker gets a free job, even of a partition that it has yet to hear of.
     #[must_use]
-    pub const fn patience_ms(&self) -> u64 {
+    pub const fn max_wait_ms(&self) -> u64 {
         2_000 + 2 * (self.heartbeat_ms + self.fetch_wait_ms)
     }
 }
@@ -185,6 +185,11 @@ impl Options {
         if !own.is_calm && self.cluster.brokers > 1 && rng.chance(60) {
             self.cluster.moves_ms = own.unit_ms / 8;
         }
+    }
+
+    /// The options of the slow jobs, whether they run alone or through an upgrade.
+    pub(crate) fn slow_jobs(&self) -> Option<JobsOptions> {
+        self.upgrade.map_or(self.jobs, |own| Some(own.jobs))
     }
 
     /// Whether the checkers of tiered storage run. They need ledgers, which the topic of slow jobs lacks.

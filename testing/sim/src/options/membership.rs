@@ -121,19 +121,22 @@ impl Options {
         }
     }
 
-    /// Makes all topics pairs with a witness, and lets the operator decommission absent brokers. In a small cluster,
-    /// their replicas then move to the brokers of the witnesses.
+    /// Makes all topics pairs with a witness, and lets the operator decommission absent brokers. Among three
+    /// brokers, their replicas then move to the brokers of the witnesses.
     pub(super) fn abandon_pairs(&mut self, seed: u64) {
         let is_due = seed >= FIRST_SEED_OF_ALL_LEVELS && seed % 2 == 1;
         let is_possible = self.moved_replicas_min() == 1 && !self.faults.is_calm();
-        let Some(own) = self.membership.as_mut().filter(|own| own.first >= 3 && own.origin != Origin::OldRelease)
+        let Some(own) = self.membership.as_mut().filter(|own| own.first == 3 && own.origin != Origin::OldRelease)
         else {
             return;
         };
         if is_due && is_possible {
-            own.actions = vec![Action::Abandon, Action::Abandon, Action::Abandon, Action::Cancel, Action::Join];
-            (self.cluster.witness_any, self.cluster.moves_ms, self.safety_ms) = (true, 0, 2 * self.safety_ms);
-            (self.cluster.timing.lag_max, self.records) = (Duration::from_millis(100), 2 * self.records);
+            (own.actions, own.action_ms) =
+                ([&[Action::Abandon; 10][..], &[Action::Cancel, Action::Join]].concat(), 300);
+            (self.cluster.witness_any, self.cluster.lag_max) = (true, Some(Duration::from_millis(100)));
+            // Other outages would keep the remaining brokers from deciding.
+            (self.cluster.moves_ms, self.faults.outage_ms) = (0, 0);
+            (self.safety_ms, self.records, self.send_gap) = (5_000, 50, 200_000);
             self.topics
                 .iter_mut()
                 .for_each(|topic| (topic.replicas, topic.min_in_sync) = (2, topic.min_in_sync.min(2)));
@@ -143,7 +146,7 @@ impl Options {
     /// The feature level of the brokers that do not run this release.
     #[must_use]
     pub fn old_level(&self) -> u16 {
-        self.membership.as_ref().map_or(0, |own| own.old_level)
+        if self.upgrade.is_some() { super::LAST_LEVEL } else { self.membership.as_ref().map_or(0, |own| own.old_level) }
     }
 
     /// Turns the options of a fixed cluster into those of a changing one.

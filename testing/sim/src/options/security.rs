@@ -25,6 +25,8 @@ pub struct SecurityOptions {
     pub keeps_quota: bool,
     /// `quota.window.num`.
     pub quota_samples: u64,
+    /// Whether the cluster has a user who takes all the memory that it can get.
+    pub has_greedy_user: bool,
 }
 
 impl SecurityOptions {
@@ -66,6 +68,7 @@ impl Options {
             byte_rate,
             keeps_quota: rng.chance(40),
             quota_samples: rng.pick(&[2, 2, 11]),
+            has_greedy_user: false,
         });
     }
 }

@@ -47,6 +47,7 @@ use millrace_client::ClientConfig;
 use millrace_support::SeededRng;
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
+use crate::accounts::{Account, WORKER};
 use crate::history::History;
 use crate::observed::{Part, Value};
 use crate::options::Options;
@@ -82,6 +83,10 @@ pub trait Client {
     fn wake(&self) -> Instant;
     /// Describes the client's unfinished work, given the high watermarks `ends`. Returns `None` if the client is done.
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String>;
+    /// The account with which the cores of the client library log in.
+    fn account(&self) -> Account {
+        WORKER
+    }
     /// Whether the client has replaced its core since the last call, so that its old connections must be closed.
     fn take_remade(&mut self) -> bool {
         false

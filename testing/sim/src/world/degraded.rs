@@ -9,6 +9,7 @@ use millrace_types::TopicPartition;
 use super::World;
 use super::machine::Machine;
 use crate::broker::Process;
+use crate::coverage::Case;
 use crate::invariant::degraded::Work;
 use crate::observed::Violation;
 use crate::options::{DegradedOptions, Lasting, NEAR};
@@ -45,12 +46,27 @@ impl World {
         let length = 1_000 * self.options.safety_ms;
         // The administrator has the first seat, and nothing left to do.
         self.dismiss(0);
-        self.later(length, |world| {
-            world.degraded.is_quiet = true;
-            (0..world.brokers.len()).for_each(|at| world.calm_machine(at));
-            world.unblock_all_routes();
-        });
+        self.later(length, Self::end_ordinary_faults);
         self.later(length + REST, move |world| world.degrade(own));
+    }
+
+    pub(super) fn end_ordinary_faults(&mut self) {
+        self.degraded.is_quiet = true;
+        (0..self.brokers.len()).for_each(|at| self.calm_machine(at));
+        self.unblock_all_routes();
+    }
+
+    /// Slows a disk, a process or its links for the time `length`, and does not judge the service.
+    pub(super) fn degrade_briefly(&mut self, own: DegradedOptions, length: Micros) {
+        let end = self.micros() + length;
+        self.trace.line(self.micros(), format_args!("lasting fault {own:?}"));
+        (self.degraded.present, self.history.service.window) = (Some(own), end..end);
+        self.repeat_fault();
+        self.later(length, move |world| {
+            world.degraded.present = None;
+            let process = world.brokers[own.at].process.as_deref();
+            world.history.coverage.count(Case::Drained, process.is_some_and(is_drained));
+        });
     }
 
     fn degrade(&mut self, own: DegradedOptions) {

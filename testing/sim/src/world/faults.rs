@@ -68,8 +68,9 @@ impl World {
         self.phase = Phase::Safety;
         self.seat_workers();
         self.seat_seeker();
-        for kind in 0..KINDS {
-            self.plan_fault(kind);
+        self.plan_faults();
+        if let Some(own) = self.options.upgrade {
+            return self.plan_upgrade(own);
         }
         if let Some(own) = self.options.degraded {
             return self.plan_degradation(own);
@@ -79,6 +80,10 @@ impl World {
         }
         let length = self.options.safety_ms * 1_000;
         self.after(length, Happening::Calm);
+    }
+
+    pub(super) fn plan_faults(&mut self) {
+        (0..KINDS).for_each(|kind| self.plan_fault(kind));
     }
 
     fn plan_fault(&mut self, kind: usize) {

@@ -30,7 +30,9 @@ impl World {
             self.history.check(check(&image));
         }
         self.history.check(removed::check(&image, &self.ghosts));
-        if self.options.restore.is_none() && self.options.checks_tiers() {
+        self.watch_return(&image);
+        // Restore points upload open transactions, and keep objects that no manifest names. I58 checks such a store.
+        if !self.options.has_points() && self.options.checks_tiers() {
             self.watch_folders(&image);
         }
         if image.membership().is_open() {

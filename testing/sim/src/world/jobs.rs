@@ -5,6 +5,9 @@ mod letters;
 mod operator;
 mod queue;
 mod requests;
+mod upgrade;
+
+pub(super) use upgrade::send_through_upgrade;
 
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_types::TopicPartition;
@@ -13,7 +16,7 @@ use super::tasks::Owner;
 use super::{HEAL, Phase, World};
 use crate::invariant::jobs::{JobCase, Letter};
 use crate::ledger::{Batch, ShareChange};
-use crate::options::{DEAD_LETTERS, JOBS};
+use crate::options::{DEAD_LETTERS, JOBS, SLOW_LETTERS};
 use crate::workload::{SlowWorker, decode};
 
 impl World {
@@ -25,7 +28,7 @@ impl World {
     }
 
     pub(super) fn seat_slow_workers(&mut self) {
-        let Some(own) = self.options.jobs else { return };
+        let Some(own) = self.options.slow_jobs() else { return };
         for _ in 0..own.workers {
             let rng = self.rng.split();
             self.seat_made(SlowWorker::new(self.now, &self.options, &own, rng));
@@ -38,11 +41,18 @@ impl World {
 
     /// Passes a replica's newly committed records and its log start offset to the checker.
     pub(super) fn watch_jobs(&mut self, at: usize, partition: TopicPartition) {
-        let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.jobs.is_some()) else { return };
+        let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.slow_jobs().is_some()) else {
+            return;
+        };
         let image = process.image();
         let (Some(topic), Some(view)) = (image.topic_by_id(partition.topic), process.view(partition).cloned()) else {
             return;
         };
+        // The checker of the other queue reads the groups' records, and passes those of the slow jobs on.
+        if self.options.share.is_some() && ![JOBS, SLOW_LETTERS].contains(&&*topic.name) {
+            return;
+        }
+        let has_letters = [DEAD_LETTERS, SLOW_LETTERS].contains(&&*topic.name);
         let is_reassigned =
             topic.assignment(partition.partition).is_some_and(|it| it.replicas.len() < self.brokers.len());
         for batch in self.newly_committed(&view) {
@@ -52,11 +62,11 @@ impl World {
             }
             for record in &batch.records {
                 let (job, letters) = (record.value.as_deref().and_then(decode), &mut self.history.jobs.letters);
-                if *topic.name == *DEAD_LETTERS {
+                if has_letters {
                     letters.open.insert((partition, record.offset), Letter { job, may_go: letters.is_exposed });
                 }
                 let Some(value) = job else { continue };
-                if *topic.name != *DEAD_LETTERS {
+                if !has_letters {
                     self.history.jobs.appended(value, partition, record.offset, self.now);
                     self.history.jobs.cases.count(JobCase::Reassigned, is_reassigned);
                 } else if let Some(job) = self.history.jobs.all.get_mut(&value) {

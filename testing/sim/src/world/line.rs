@@ -14,6 +14,7 @@ use millrace_types::{Instant, Offset};
 
 use super::adoption::{Adoption, SCRIPT_HOST, Source};
 use super::tasks::{Boxed, Handle, Promise};
+use crate::accounts::{ADMIN, Account};
 use crate::observed::Part;
 use crate::workload::{Client, Context, Wire, client_config};
 use crate::world::World;
@@ -53,7 +54,12 @@ pub(super) struct Line {
 
 impl Line {
     pub(super) async fn open(handle: &Handle, way: Way) -> Self {
-        handle.with(move |world| world.open_line(way)).await
+        handle.with(move |world| world.open_line(way, ADMIN)).await
+    }
+
+    /// Opens a line to our cluster for another user than the administrator.
+    pub(super) async fn open_as(handle: &Handle, account: Account) -> Self {
+        handle.with(move |world| world.open_line(Way::Here, account)).await
     }
 }
 
@@ -94,7 +100,7 @@ impl World {
         }
     }
 
-    fn open_line(&mut self, way: Way) -> Line {
+    fn open_line(&mut self, way: Way, account: Account) -> Line {
         let link = self.newest.as_deref().and_then(|image| image.link()).filter(|_| way == Way::Link);
         let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.tasks.handle.clone());
         let is_scripted = way != Way::Here && self.adoption.source.cluster.is_none();
@@ -107,7 +113,12 @@ impl World {
         }
         let line = Line { handle, way, seat: world.seats.len(), outbox: Outbox::default() };
         let core = RawCore::new(config, Random::new(world.rng.number()), cluster_id.as_deref());
-        world.seat_made(core.map(|core| Seated { core, outbox: Rc::clone(&line.outbox), asked: BTreeMap::new() }));
+        world.seat_made(core.map(|core| Seated {
+            core,
+            account,
+            outbox: Rc::clone(&line.outbox),
+            asked: BTreeMap::new(),
+        }));
         line
     }
 }
@@ -115,6 +126,7 @@ impl World {
 /// The part of a line that the network drives.
 struct Seated {
     core: RawCore,
+    account: Account,
     outbox: Outbox,
     asked: BTreeMap<u64, Promise<Response>>,
 }
@@ -133,6 +145,10 @@ impl Client for Seated {
         let Some((to, request, promise)) = self.outbox.borrow_mut().pop() else { return false };
         self.asked.insert(self.core.send(cx.now, to, request), promise);
         true
+    }
+
+    fn account(&self) -> Account {
+        self.account
     }
 
     fn wake(&self) -> Instant {

@@ -9,6 +9,7 @@ mod crash;
 mod degraded;
 mod exactly_once;
 mod faults;
+mod greedy;
 mod host;
 mod images;
 mod jobs;
@@ -30,6 +31,7 @@ mod space;
 mod step;
 mod tasks;
 mod tiered;
+mod upgrade;
 mod verdict;
 mod watch;
 mod wire;
@@ -132,6 +134,7 @@ struct World {
     restore: restore::Restore,
     book: Rc<RefCell<carry::Book>>,
     degraded: degraded::Degraded,
+    upgrade: upgrade::Upgrade,
     tasks: tasks::Tasks,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,

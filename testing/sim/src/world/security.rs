@@ -7,7 +7,7 @@ use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS
 
 use super::World;
 use super::machine::Duty;
-use crate::accounts::{ADMIN, GUEST, WORKER};
+use crate::accounts::{ADMIN, GUEST};
 use crate::observed::Guarded;
 use crate::workload::{Client, Role, SecurityAdmin, Visitor, is_set_up};
 
@@ -16,7 +16,8 @@ impl World {
     pub(super) fn log_in(&mut self, client: &mut dyn Client) {
         let Some(own) = self.options.security else { return };
         let entropy = std::array::from_fn(|_| self.rng.number().to_be_bytes()[0]);
-        if let Err(error) = client.wire().log_in_core(WORKER, own.mechanism, entropy) {
+        let account = client.account();
+        if let Err(error) = client.wire().log_in_core(account, own.mechanism, entropy) {
             self.history.violated("simulator", format!("a client cannot log in: {error}"));
         }
     }

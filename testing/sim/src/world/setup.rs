@@ -39,6 +39,7 @@ pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     world.prepare();
     world.prepare_jobs();
     world.prepare_restore();
+    world.prepare_upgrade();
     world.prepare_adoption(kinds, print);
     while world.phase != Phase::Done && world.history.violation().is_none() {
         world.run_beside();
@@ -110,6 +111,7 @@ impl World {
             restore: super::restore::Restore::default(),
             book: std::rc::Rc::default(),
             degraded: super::degraded::Degraded::default(),
+            upgrade: super::upgrade::Upgrade::default(),
             tasks: super::tasks::Tasks::default(),
             retired: 0,
             leaderless: BTreeMap::new(),
@@ -171,6 +173,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     if let Some(timeout) = options.membership.as_ref().and_then(|membership| membership.lost_timeout) {
         values.push(("broker.lost.timeout.ms", timeout.as_millis().to_string()));
     }
+    values.extend(options.cluster.lag_max.map(|lag| ("replica.lag.time.max.ms", lag.as_millis().to_string())));
     values.extend(options.membership.as_ref().map(|_| ("replica.move.reserve.bytes", RESERVE.to_string())));
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     values.extend(options.security.iter().flat_map(|own| own.broker()));
@@ -179,6 +182,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     values.extend(options.keys.iter().filter(|_| options.exactly_once.is_none()).flat_map(|own| own.broker()));
     values.extend(options.restore.iter().flat_map(|own| own.broker(options)));
+    values.extend(options.upgrade.iter().flat_map(|own| own.broker()));
     values.extend(options.adopts().iter().flat_map(|_| options.adopting_broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))

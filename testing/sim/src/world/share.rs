@@ -37,7 +37,7 @@ impl World {
     /// Whether a broker with `image` knows where the share group begins.
     pub(super) fn knows_share_group(&self, image: &Image) -> bool {
         self.options.share.is_none_or(|own| !own.from_earliest || image.group_configs().get(WORKERS).is_some())
-            && (self.options.jobs.is_none() || image.topic(JOBS).is_some())
+            && (self.options.slow_jobs().is_none() || image.topic(JOBS).is_some())
     }
 
     /// In some cases, resets the connection of a share session's request, or moves the coordinator meanwhile.
@@ -131,10 +131,16 @@ impl World {
     fn enter_state(&mut self, partition: TopicPartition, state: Option<DeliveryState>, own: &ShareOptions) {
         let now = self.micros();
         let topic = self.newest.as_deref().and_then(|image| image.topic_by_id(partition.topic));
+        if topic.is_some_and(|topic| *topic.name == *JOBS) {
+            let result = self.history.jobs.commit(partition, state.as_ref(), self.now);
+            return self.history.check(result);
+        }
         let (Some(topic), Some(state)) = (topic, state) else {
             return self.history.violated("finished", format!("the share group has forgotten {partition}"));
         };
         let part = Part::new(&topic.name, partition.partition);
+        // Under faults, a state can be committed long after its coordinator has decided it.
+        self.history.deliveries.is_upgrading = self.was_upgrading(self.now.wall - 5_000);
         let History { deliveries, ledgers, parts, .. } = &mut self.history;
         self.trace.line(now, format_args!("share {part} {state}"));
         let (log, facts) =

@@ -97,6 +97,12 @@ impl JobCases {
         self.0[case as usize] += u64::from(has_happened);
     }
 
+    /// How often `case` has happened.
+    #[must_use]
+    pub fn of(&self, case: JobCase) -> u64 {
+        self.0[case as usize]
+    }
+
     /// The name of a case that has never happened.
     #[must_use]
     pub fn missing(&self) -> Option<&'static str> {

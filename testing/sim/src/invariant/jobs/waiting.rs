@@ -20,7 +20,7 @@ impl Jobs {
     pub fn check_waits(&mut self, now: Now) -> Result<(), Violation> {
         self.wall = now.wall;
         let (own, at) = (self.own, now.instant.as_micros());
-        let is_over = |since: Micros, limit_ms: u64| at > since + 1_000 * (limit_ms + own.patience_ms());
+        let is_over = |since: Micros, limit_ms: u64| at > since + 1_000 * (limit_ms + own.max_wait_ms());
         let free: Vec<bool> = self.all.values().map(|job| own.is_calm && self.is_free(job, now.wall)).collect();
         for (job, is_free) in self.all.values_mut().zip(free) {
             job.past.free_since = job.past.free_since.or(Some(at)).filter(|_| is_free);

@@ -9,8 +9,8 @@ use millrace_types::acl::Operation::{self, All, Alter, Describe, IdempotentWrite
 use millrace_types::acl::PatternType::{self, Literal, Prefixed};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Permission, ResourceType, WILDCARD};
 
-use crate::accounts::{GUEST, OUTSIDER, WORKER};
-use crate::options::Options;
+use crate::accounts::{GREEDY, GUEST, OUTSIDER, WORKER};
+use crate::options::{JOBS, Options};
 
 /// The guest's topic that it may use after the faults.
 pub(super) const OPEN: &str = "guest-a";
@@ -50,6 +50,10 @@ pub(super) fn fixed(options: &Options) -> Vec<Acl> {
         Acl { resource_type: ResourceType::Cluster, ..allow(IdempotentWrite, (CLUSTER, Literal)) },
         acl(Permission::Deny, "*", All, (VAULT, Literal)),
     ]);
+    if options.upgrade.is_some() {
+        let groups = acl(Permission::Allow, GREEDY.user, Read, (GREEDY.user, Prefixed));
+        acls.extend([allow(Read, (JOBS, Literal)), Acl { resource_type: ResourceType::Group, ..groups }]);
+    }
     // With a wildcard ACL every topic has an ACL, and `allow.everyone.if.no.acl.found` would have no effect.
     if options.security.is_some_and(|own| !own.allows_everyone) {
         acls.push(acl(Permission::Deny, OUTSIDER.user, All, (WILDCARD, Literal)));

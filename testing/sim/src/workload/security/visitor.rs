@@ -85,7 +85,7 @@ impl Visitor {
             goals: goals.filter(|_| role == Role::Guest).collect(),
             is_calm: false,
             next: Instant::ZERO,
-            every: rng.pick(&[5_000, 20_000, 60_000]),
+            every: options.interval(rng.pick(&[5_000, 20_000, 60_000]), 150_000),
             rng,
         }
     }

@@ -11,7 +11,7 @@ use millrace_types::{Instant, Now, Offset};
 
 use crate::invariant::jobs::Conduct;
 use crate::observed::{Part, Value};
-use crate::options::{JOBS, JobsOptions, Options, WORKERS};
+use crate::options::{JOBS, JobsOptions, Options, SLOW_WORKERS, WORKERS};
 use crate::workload::{BOOTSTRAP, Client, Context, Wire, client_config, decode};
 
 /// The highest `share.worker.concurrency` of a run.
@@ -48,7 +48,7 @@ impl SlowWorker {
     /// # Errors
     /// The randomly drawn client configuration is invalid.
     pub fn new(now: Now, options: &Options, own: &JobsOptions, mut rng: SeededRng) -> Result<Self, ClientError> {
-        let mut config = ShareConfig::new(BOOTSTRAP, WORKERS);
+        let mut config = ShareConfig::new(BOOTSTRAP, if options.upgrade.is_some() { SLOW_WORKERS } else { WORKERS });
         config.client = client_config(&mut rng, "worker", options);
         config.fetch_max_wait = Duration::from_millis(own.fetch_wait_ms);
         config.client.request_timeout = config.fetch_max_wait + Duration::from_secs(2);
@@ -160,7 +160,7 @@ impl SlowWorker {
         let (jobs, member) = (&mut cx.history.jobs, self.core.member_id());
         let Some(job) = jobs.all.get_mut(&value) else { return };
         job.note(cx.now, format!("the acceptance of {member} gets {result:?}"));
-        let result = jobs.check_accepted(value, member, count);
+        let result = jobs.check_accepted(value, member, count, result.is_ok());
         cx.history.check(result);
     }
 }

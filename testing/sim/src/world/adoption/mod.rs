@@ -99,7 +99,7 @@ impl World {
     /// Runs the tasks and the source until the next event of this cluster is the earliest.
     pub(super) fn run_beside(&mut self) {
         let has_tasks = self.options.adopts().is_some()
-            || self.options.restore.is_some()
+            || self.options.has_points()
             || self.options.degraded.is_some()
             || self.options.jobs.is_some();
         while has_tasks && self.history.violation().is_none() && self.events <= MAX_EVENTS {

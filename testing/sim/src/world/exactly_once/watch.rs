@@ -7,7 +7,7 @@ use millrace_types::{Offset, TopicPartition};
 
 use crate::history::History;
 use crate::invariant::sequences::{self, Order};
-use crate::invariant::{aborted, compacted, restored, stable};
+use crate::invariant::{aborted, compacted, restored, returnable, stable};
 use crate::ledger::{self, Batch, Excuse, Kind, Unreadable};
 use crate::observed::{Part, Partition};
 use crate::options::{COPIERS, COPIES, PAYMENTS, TABLE};
@@ -192,6 +192,9 @@ impl World {
         let Batch { offsets, producer, sequence, kind, records, .. } = &batch;
         let ids: Vec<_> = records.iter().filter_map(|record| record.id).collect();
         self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
+        if self.may_return() {
+            self.history.check(returnable::check_records(&part.topic, records));
+        }
         let history = &mut self.history;
         history.reached.entered += ids.len() as u64;
         let may_end = part.topic == TRANSACTION_STATE || *kind == Kind::Transactional;

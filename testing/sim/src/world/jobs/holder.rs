@@ -203,7 +203,8 @@ impl Take {
         self.handle.act(move |world| {
             let jobs = &world.history.jobs;
             let found = jobs.all.iter().find(|(_, job)| (job.partition, job.offset) == place);
-            let result = found.map_or(Ok(()), |(value, _)| jobs.check_accepted(*value, &holder, count));
+            let result =
+                found.map_or(Ok(()), |(value, _)| jobs.check_accepted(*value, &holder, count, answer == [true]));
             world.history.check(result);
         });
         Some(())

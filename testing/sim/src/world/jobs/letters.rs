@@ -95,6 +95,7 @@ impl Operator {
         }
         let sent = command.clone();
         let before = self.handle.with(move |world| permit(&mut world.history.jobs, &sent, is_forced)).await;
+        let finished = self.handle.with(|world| count_if_finished(&world.history.jobs)).await;
         let code = self.command(&command).await;
         self.handle.act(move |world| {
             world.check_jobs();
@@ -103,7 +104,8 @@ impl Operator {
             let is_harmless =
                 before.is_none() && !jobs.letters.open.keys().any(|(log, offset)| harms(&command, *log, *offset));
             // A deletion is also refused for jobs that could die during it.
-            let is_harmless = is_harmless && !matches!(command, Command::DeleteTopic(_));
+            let had_jobs = finished.is_none() || finished != count_if_finished(jobs);
+            let is_harmless = is_harmless && !(had_jobs && matches!(command, Command::DeleteTopic(_)));
             let is_wrong =
                 if code == REFUSED { is_forced || is_harmless } else { code == DONE && before == Some(true) };
             if is_calm && is_wrong {
@@ -129,6 +131,11 @@ impl Operator {
     }
 }
 
+/// The number of jobs so far, if all of them are finished.
+fn count_if_finished(jobs: &Jobs) -> Option<usize> {
+    jobs.all.values().all(|job| job.state.is_none()).then_some(jobs.all.len())
+}
+
 /// Whether `command` needs force while a letter is open at this place.
 fn harms(command: &Command, partition: TopicPartition, offset: Offset) -> bool {
     match command {
@@ -141,7 +148,8 @@ fn harms(command: &Command, partition: TopicPartition, offset: Offset) -> bool {
 /// Tells the checker what `command` may do. Returns `None` if it harms no letter, and else whether it must be refused.
 fn permit(jobs: &mut Jobs, command: &Command, is_forced: bool) -> Option<bool> {
     let (letters, is_calm) = (&mut jobs.letters, jobs.own.is_calm);
-    letters.is_doomed |= matches!(command, Command::DeleteTopic(_));
+    let deletes = matches!(command, Command::DeleteTopic(_));
+    letters.is_doomed |= deletes && (is_forced || !is_calm);
     letters.is_exposed |=
         letters.is_doomed || !is_calm || matches!(command, Command::Set(_, RETENTION | DEFAULT_RETENTION, _));
     let mut is_guarded = None;

@@ -34,7 +34,7 @@ pub(super) struct Operator {
     pub(super) handle: Handle,
     pub(super) own: JobsOptions,
     /// How many more jobs may be slow or hang. It bounds the length of the run.
-    slow_jobs: u64,
+    pub(super) slow_jobs: u64,
     pub(super) rng: SeededRng,
 }
 
@@ -84,7 +84,7 @@ impl Operator {
         self.handle.act(move |world| world.history.violated("simulator", text));
     }
 
-    async fn logs(&self) -> Vec<Log> {
+    pub(super) async fn logs(&self) -> Vec<Log> {
         loop {
             requests::ensure(&self.handle, JOBS, self.own.partitions, &self.own.topic()).await;
             if let Some(logs) = self.handle.with(|world| requests::logs(world, JOBS)).await {
@@ -129,7 +129,7 @@ impl Operator {
     }
 
     /// Sends a batch. If it `floods`, it begins with more waiting jobs than there are places in flight.
-    async fn send(&mut self, logs: &[Log], floods: bool) -> Code {
+    pub(super) async fn send(&mut self, logs: &[Log], floods: bool) -> Code {
         let wall = self.handle.with(|world| world.now.wall).await;
         let conduct = if self.own.is_ordered { Conduct::Succeeds } else { Conduct::Fails(1) };
         let mut plans = vec![Plan { key: 5, due: wall, time: 1_000, conduct }; usize::from(floods) * (MAX_LOCKS + 20)];
@@ -393,7 +393,8 @@ fn judge(jobs: &mut Jobs, command: &Command, is_forced: bool, code: Code, before
         _ => {}
     }
     // Dead jobs also keep their queue from leaving the dead-letter topic.
-    let is_harmless = before.is_empty() && !matches!(command, Command::Set(_, LETTERS, _));
+    let is_harmless =
+        before.is_empty() && (jobs.letters.open.is_empty() || !matches!(command, Command::Set(_, LETTERS, _)));
     let is_harmless = is_harmless || matches!(command, Command::Replace | Command::Set(Brokers, ..));
     if jobs.own.is_calm && code == REFUSED && (is_forced || is_harmless) {
         let text = format!("a command is refused that is forced or meets no job: {:?}", jobs.commands);

@@ -35,7 +35,7 @@ use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use super::queue;
 use crate::invariant::jobs::Plan;
 use crate::observed::Value;
-use crate::options::{DEAD_LETTERS, JOBS, WORKERS};
+use crate::options::{DEAD_LETTERS, JOBS, SLOW_WORKERS, WORKERS};
 use crate::workload::{Single, create, encode};
 use crate::world::World;
 use crate::world::host::{self, Host};
@@ -69,6 +69,8 @@ pub(super) struct Log {
 pub(super) enum Resource {
     Topic,
     Group,
+    /// The group of the slow jobs in a run that has another queue too.
+    SlowGroup,
     Letters,
     /// The defaults of all brokers.
     Brokers,
@@ -187,6 +189,7 @@ pub(super) async fn alter(
     let (kind, name) = match resource {
         Resource::Topic => (2, JOBS),
         Resource::Group => (32, WORKERS),
+        Resource::SlowGroup => (32, SLOW_WORKERS),
         Resource::Letters => (2, DEAD_LETTERS),
         Resource::Brokers => (4, ""),
     };

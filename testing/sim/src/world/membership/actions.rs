@@ -198,9 +198,9 @@ impl World {
         let others = self.members_where(|machine| {
             machine.broker != broker && machine.process.as_deref().is_some_and(|one| one.is_listening())
         });
-        let is_due = self.wires.are_open() && image.staying_brokers().count() >= 3;
+        let is_due = self.wires.are_open() && image.staying_brokers().count().min(image.acceptors().len()) >= 3;
         if let Some(other) = self.draw(&others).filter(|_| is_due) {
-            self.block(|from, to| from == at || to == at, |rng| rng.between(1_000_000, 4_000_000));
+            self.block(|from, to| from == at || to == at, |rng| rng.between(2_000_000, 5_000_000));
             let kind = OperationKind::Decommission { broker, reduce_replicas: true };
             self.submit_at(other, Command::Membership(MembershipCommand::Begin { kind, bytes_per_second: None }));
         }

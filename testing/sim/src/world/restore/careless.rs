@@ -49,6 +49,8 @@ enum Action {
     Drill,
 }
 
+/// So many of the first [`ACTIONS`] change a topic or its group.
+const MISTAKES: usize = 8;
 const ACTIONS: [Action; 12] = [
     Action::DeleteTopic,
     Action::DeleteAndUndo,
@@ -74,8 +76,7 @@ struct Careless {
 }
 
 pub(super) async fn work(handle: Handle) {
-    let mut operator =
-        Careless { handle: handle.clone(), doubtful_topics: BTreeSet::new(), doubtful_offsets: BTreeSet::new() };
+    let mut operator = Careless::new(&handle);
     for round in 0..ROUNDS {
         let (topic, action, interval_ms) = handle
             .with(|world| {
@@ -83,14 +84,33 @@ pub(super) async fn work(handle: Handle) {
                 (world.rng.pick(&[PLAIN, PLAIN, COMPACTED]), world.rng.pick(&ACTIONS), interval_ms)
             })
             .await;
-        create(&handle, topic, 1).await;
-        let last = persist(&handle, async |client| write(client, topic).await).await;
-        operator.commit(topic, last).await;
+        let last = operator.fill(topic).await;
         handle.pause(500 * interval_ms).await;
-        handle.act(move |world| world.trace.line(world.micros(), format_args!("careless {action:?} of {topic}")));
-        if operator.act(action, topic, last, round).await.is_none() {
-            operator.doubtful_topics.insert(if matches!(action, Action::Rename) { RENAMED } else { topic });
-        }
+        operator.step(action, topic, last, round).await;
+    }
+}
+
+/// Makes mistakes in one topic during an upgrade. After it, makes one in the other topic, and undoes that.
+pub(in crate::world) async fn err_through_upgrade(handle: Handle) {
+    let mut operator = Careless::new(&handle);
+    let [early, late] = handle.with(|world| world.rng.pick(&[[PLAIN, COMPACTED], [COMPACTED, PLAIN]])).await;
+    let mistake = |world: &mut World| world.rng.pick(&ACTIONS[..MISTAKES]);
+    let saved = operator.fill(late).await;
+    while !handle.with(|world| world.has_upgraded()).await {
+        let (last, action) = (operator.fill(early).await, handle.with(mistake).await);
+        operator.step(action, early, last, 0).await;
+        handle.act(|world| world.history.coverage.count(Case::EarlyMistake, world.may_return()));
+        handle.pause(1_500_000).await;
+    }
+    let is_saved = move |world: &mut World| {
+        world.restore.truth.points.held.values().any(|content| content.log(late, 0).offsets.end > saved)
+    };
+    while !handle.with(is_saved).await {
+        handle.sleep(40_000).await;
+    }
+    let undo = handle.with(|world| world.rng.pick(&[Action::Replace, Action::Replace, Action::Rename])).await;
+    for action in [handle.with(mistake).await, undo] {
+        operator.step(action, late, saved, 0).await;
     }
 }
 
@@ -107,6 +127,25 @@ async fn write(client: &Client, topic: &'static str) -> Option<Offset> {
 }
 
 impl Careless {
+    fn new(handle: &Handle) -> Self {
+        Self { handle: handle.clone(), doubtful_topics: BTreeSet::new(), doubtful_offsets: BTreeSet::new() }
+    }
+
+    /// Writes to `topic`, and commits the last offset, which it returns.
+    async fn fill(&mut self, topic: &'static str) -> Offset {
+        create(&self.handle, topic, 1).await;
+        let last = persist(&self.handle, async |client| write(client, topic).await).await;
+        self.commit(topic, last).await;
+        last
+    }
+
+    async fn step(&mut self, action: Action, topic: &'static str, last: Offset, round: usize) {
+        self.handle.act(move |world| world.trace.line(world.micros(), format_args!("careless {action:?} of {topic}")));
+        if self.act(action, topic, last, round).await.is_none() {
+            self.doubtful_topics.insert(if matches!(action, Action::Rename) { RENAMED } else { topic });
+        }
+    }
+
     /// Returns `None` if the outcome is unknown.
     async fn act(&mut self, action: Action, topic: &'static str, last: Offset, round: usize) -> Option<()> {
         let deletion = Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(topic.to_owned())] });

@@ -149,11 +149,18 @@ impl millrace_backup::Host for Broker {
 }
 
 impl World {
+    /// Holds some markers back, so that a point meets a transaction which has only some of them.
+    pub(in crate::world) fn marker_delay(&mut self) -> Option<Micros> {
+        let percent = self.options.restore?.slow_marker_percent;
+        self.fault_rng.chance(percent).then(|| self.fault_rng.between(1, 80_000))
+    }
+
     /// Starts the jobs of the new process on machine `at`.
     pub(in crate::world) fn start_backups(&self, at: usize) {
         let Some(host) = self.host(at) else { return };
-        if let Some(own) = self.options.restore {
-            let broker = Broker { pause: own.has_slow_points.then_some(2 * own.gap), ..Broker::new(&host) };
+        if self.options.has_points() {
+            let pause = self.options.restore.filter(|own| own.has_slow_points).map(|own| 2 * own.gap);
+            let broker = Broker { pause, ..Broker::new(&host) };
             host.spawn(async move { millrace_backup::run(&broker).await });
         } else {
             host.directory.store().allow_purges(None);

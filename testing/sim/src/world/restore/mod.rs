@@ -21,6 +21,8 @@ mod points;
 mod queue;
 mod verdict;
 
+pub(super) use careless::err_through_upgrade;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
@@ -135,12 +137,6 @@ impl World {
         next.prepare();
         next.prepare_restore();
         next
-    }
-
-    /// Holds some markers back, so that a point meets a transaction which has only some of them.
-    pub(super) fn marker_delay(&mut self) -> Option<Micros> {
-        let percent = self.options.restore?.slow_marker_percent;
-        self.fault_rng.chance(percent).then(|| self.fault_rng.between(1, 80_000))
     }
 
     fn acknowledge(&mut self, fact: Fact) {

@@ -86,7 +86,8 @@ impl World {
         if let Some(before) = self.restore.truth.points.listed.insert(path.to_owned(), point.clone()) {
             return if before == point { Ok(()) } else { Err("the point has had another content".to_owned()) };
         }
-        if self.points().next_back().is_none_or(|(newest, _)| newest != path) {
+        // A point pins its objects only after the finalization.
+        if self.was_upgrading(point.taken_at) || self.points().next_back().is_none_or(|(newest, _)| newest != path) {
             return Ok(());
         }
         let (points, coverage) = (&mut self.restore.truth.points, &mut self.history.coverage);
