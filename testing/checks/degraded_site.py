@@ -55,6 +55,18 @@ def repeat(step: Callable[[], object], pause: float = 0) -> None:
     threading.Thread(target=loop, daemon=True).start()
 
 
+def preload(folder: Path) -> Path:
+    """Builds faults.c in `folder`, and returns the library."""
+    run("cc", "-shared", "-fPIC", "-o", folder / "faults.so", Path(__file__).with_name("faults.c"), "-ldl")
+    return folder / "faults.so"
+
+
+def set_fault(prefix: Path, name: str, value: int) -> None:
+    """Sets a fault of faults.c for the process with this `FAULTS`."""
+    os.symlink(str(value), f"{prefix}.next")
+    os.replace(f"{prefix}.next", f"{prefix}.{name}")
+
+
 def drop(*matches: str, hook: str = "forward") -> None:
     """Drops only the packets that nftables `matches`: those between brokers, or with `postrouting` also of clients."""
     rules = [f"add chain ip faults {hook} {{ type filter hook {hook} priority 0; }}"]
@@ -90,7 +102,7 @@ class Site(Cluster):
         run("mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", "/run")
         tempfile.tempdir = "/run"
         super().__init__(binary, size)
-        run("cc", "-shared", "-fPIC", "-o", "/run/faults.so", Path(__file__).with_name("faults.c"), "-ldl")
+        preload(Path("/run"))
         for key, value in {"ip_forward": "1", "conf/all/rp_filter": "0", "conf/default/rp_filter": "0"}.items():
             Path("/proc/sys/net/ipv4", key).write_text(value)
         self.founding = ["--join", ",".join(f"{NET}.{n + 1}:9792" for n in range(size))] if size > 1 else []
@@ -150,8 +162,7 @@ class Site(Cluster):
 
     def fault(self, broker: int, name: str, value: int) -> None:
         """Sets a fault of faults.c."""
-        os.symlink(str(value), "/run/next")
-        os.replace("/run/next", f"/run/{broker}.{name}")
+        set_fault(Path(f"/run/{broker}"), name, value)
 
     def partitions(self, topic: str = "t") -> list[dict[str, Any]]:
         status, body = self.http("GET", f"/api/v1/topics/{topic}/partitions")

@@ -1,7 +1,10 @@
-"""Soaks three secured brokers at a distance, through a rolling upgrade and kills, under all kinds of clients.
+"""Soaks three secured brokers at a distance, under all kinds of clients.
+
+The brokers are upgraded, return to the last release, and are upgraded again and finalized. On the way they meet a
+degraded broker, a careless operator, a greedy user, slow jobs and kills. Each of these happens even with `--minutes 0`.
 
 Checks the history of each workload, and that memory, descriptors, threads and disk use level off. The logs and
-histories of a failed run stay in `target/checks/soak-logs`. It needs Go, and `millrace-bench` for the distance.
+histories of a failed run stay in `target/checks/soak-logs`. It needs root, Go, and `millrace-bench` for the distance.
 """
 
 from __future__ import annotations
@@ -15,32 +18,51 @@ import signal
 import statistics
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from math import nan
 from pathlib import Path
+from typing import TypeVar
 
 import releases
 from brokers import EXACT_MEMORY, Broker, Cluster, anonymous_mib, free_port, until
-from machine import RELEASES, ROOT, need
-from soak_http import Keys, Schemas
+from machine import RELEASES, ROOT, isolate, need, need_root
+from soak_faults import KINDS, Faults
+from soak_http import Keys, Schemas, checker
+from soak_jobs import SlowJobs
 from soak_kafka import Log, Queue, Transactions, Workload, await_metadata
+from soak_people import MISTAKES, POOLS, Greed, Operator, add_user
 from tiered import metric, run
 from tiered_clients import repeating
 from tiered_stores import S3
-from tiered_tools import TOOLS
+from tiered_tools import TOOLS, seaweedfs
 
 sys.path.append(str(ROOT / "bench"))
 from distance_speed import relay
 
+T = TypeVar("T")
+
 ROUND_TRIP_MS = 4
+MIXED_FAULT_SECONDS = 10
 WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas]
-# The minutes of each phase in a run of 45. A kill hides a leak, so the last two phases have brokers that keep running.
+# The minutes of each phase in a run of 55. A kill hides a leak, so the last two phases have brokers that keep running.
 # The spared broker shows what failovers leave behind, and the calm shows what the clients do.
-PHASES = {"old release": 4, "upgrade": 4, "finalized": 2, "kills": 6, "kills with one broker spared": 14, "calm": 15}
+PHASES = {
+    "old release": 2,
+    "upgrade": 3,
+    "return": 3,
+    "second upgrade": 3,
+    "finalized": 1,
+    "incidents": 8,
+    "kills": 6,
+    "kills with one broker spared": 14,
+    "calm": 15,
+}
 # In a shorter run, logs and caches are still filling while they are measured.
-LEAST_JUDGED_MINUTES = 30
+LEAST_JUDGED_MINUTES = 37
 SAMPLE_SECONDS = 2
 # The most that a median may rise from the second to the last quarter of a phase. The first quarter is the warm-up.
 # The threads of the store come and go with its latency. Each burst after a failover touches further pages of their
@@ -77,27 +99,29 @@ def disk_mib(folder: Path) -> float:
     return blocks * 512 / 2**20
 
 
-def ordinary_user(admin: Cluster) -> Cluster:
-    """Creates a user with the ACLs of the workloads. Returns the same brokers with that user's login."""
-    name, password = "app", "the password of the soak"
-    admin.run("user", "add", name, "--password-stdin", text=password)
-    # A consumer of librdkafka looks for its group's coordinator even if it never joins.
-    for acl in ["--group=unused --operation=describe", *(acl for kind in WORKLOADS for acl in kind.ACLS)]:
-        admin.run("acl", "add", "--principal", name, *acl.split())
-    await_metadata(admin)
-    user = copy.copy(admin)
-    user.login, user.client_config = (name, password), None
-    user.librdkafka = admin.librdkafka | {"sasl.username": name, "sasl.password": password}
-    return user
+def rounds(seconds: float) -> Iterator[None]:
+    """Yields once, and then again until the time is over."""
+    end = time.monotonic() + seconds
+    yield
+    while time.monotonic() < end:
+        yield
 
 
 class Soak:
     """Leads running brokers through the phases, and watches them and the workloads."""
 
-    def __init__(self, options: argparse.Namespace, cluster: Cluster, stack: ExitStack, relays: list[str]) -> None:
-        self.options, self.cluster, self.relays = options, cluster, relays
-        self.user, self.rng = ordinary_user(cluster), random.Random(options.seed)
-        self.workloads = [kind(cluster, self.user, stack, options.seed) for kind in WORKLOADS]
+    def __init__(self, options: argparse.Namespace, faults: Faults, stack: ExitStack, relays: list[str]) -> None:
+        cluster = faults.cluster
+        self.options, self.cluster, self.faults, self.relays = options, cluster, faults, relays
+        acls = [acl for kind in WORKLOADS for acl in kind.ACLS] + [*Greed.ACLS, *SlowJobs.ACLS]
+        # A consumer of librdkafka looks for its group's coordinator even if it never joins.
+        self.user = add_user(cluster, "app", "--group=unused --operation=describe", *acls)
+        self.rng, shared = random.Random(options.seed), (cluster, self.user, stack, options.seed)
+        self.greed, self.jobs, self.operator = Greed(*shared), SlowJobs(*shared), Operator(cluster)
+        self.workloads = [*(kind(*shared) for kind in WORKLOADS), self.greed, self.jobs]
+        # The faults that were survived beside the old release, and those for which a broker was drained.
+        self.survived: Counter[str] = Counter()
+        self.drained: Counter[str] = Counter()
         self.spared = self.rng.choice(cluster.brokers)
         self.threads: list[Future[None]] = []
         self.phase, self.kills, self.sampled = "", 0, 0.0
@@ -134,7 +158,10 @@ class Soak:
             self.watch()
             return condition()
 
+        begun = time.monotonic()
         until(what, holds)
+        if (seconds := time.monotonic() - begun) > 5:
+            self.note(f"waited {seconds:.0f} s for {what}")
 
     def pause(self, seconds: float) -> None:
         """Lets the workloads run."""
@@ -156,8 +183,16 @@ class Soak:
 
     def await_health(self) -> None:
         """Waits until all brokers see all replicas in sync, so that the next one may go."""
-        ask = partial(self.cluster.http, "GET", "/api/v1/cluster/health")
-        self.wait("health", lambda: all(ask(broker=one)[1].get("status") == "healthy" for one in self.cluster.brokers))
+
+        def is_well(broker: Broker) -> bool:
+            _, health = self.cluster.http("GET", "/api/v1/cluster/health", broker=broker)
+            causes = [one for one in health.get("causes", []) if one["status"] != "healthy"]
+            if causes:
+                self.note(f"{broker.log.parent.name} reports {[one['summary'] for one in causes]}")
+            # A full pool does not hold up a rolling restart.
+            return health.get("status") == "healthy" or {one["kind"] for one in causes} == {"pool-full"}
+
+        self.wait("health", lambda: all(map(is_well, self.cluster.brokers)))
 
     @contextmanager
     def during(self, phase: str) -> Iterator[float]:
@@ -172,8 +207,8 @@ class Soak:
         gains = ", ".join(f"{count - before[name]} {name}" for name, count in self.progress().items())
         print(f"{phase}: {gains} ({time.monotonic() - begun:.0f} s)", flush=True)
 
-    def restart(self, broker: Broker, how: signal.Signals, is_long: bool) -> None:
-        """Ends a broker, and starts the new release. In a long absence the other two must serve all workloads."""
+    def restart(self, broker: Broker, how: signal.Signals, is_long: bool, is_new: bool = True) -> None:
+        """Ends a broker, and starts it again. In a long absence the other two must serve all workloads."""
         self.await_health()
         process, broker.process, number = broker.process, None, self.cluster.brokers.index(broker) + 1
         assert process
@@ -186,23 +221,86 @@ class Soak:
         assert code == (0 if how == signal.SIGTERM else -how), f"broker {number} has ended with {code} at {how.name}"
         if is_long:
             self.await_progress()
-        broker.binary = self.options.binary
-        self.note(f"start of broker {number}")
+        broker.binary = self.options.binary if is_new else self.options.old
+        broker.flags = [flag for flag in broker.flags if flag not in POOLS] + (POOLS if is_new else [])
+        self.note(f"start of broker {number} with {broker.binary}")
         self.cluster.start(broker)
         self.await_progress()
+
+    def shuffled(self, items: Sequence[T]) -> list[T]:
+        """Returns the items in a random order."""
+        return self.rng.sample(items, len(items))
 
     def kill(self, victims: list[Broker], seconds: float) -> None:
         """Kills one broker at a time. Each round has all victims in a random order."""
         end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            for broker in self.rng.sample(victims, len(victims)):
+        for _ in rounds(seconds):
+            for broker in self.shuffled(victims):
                 self.restart(broker, signal.SIGKILL, self.rng.random() < 0.5)
                 self.kills += 1
                 self.pause(min(self.rng.uniform(0, 15), end - time.monotonic()))
 
+    def upgraded(self) -> list[Broker]:
+        """Returns the brokers with the new release."""
+        return [broker for broker in self.cluster.brokers if broker.binary == self.options.binary]
+
+    @contextmanager
+    def degraded(self, kind: str) -> Iterator[None]:
+        """Degrades a broker for a block. All workloads must go on, and an upgraded cluster must drain the broker."""
+        self.await_health()
+        # A wrong clock makes 0.1.3 delete records.
+        broker = self.faults.listening if kind == "link" else self.rng.choice(self.upgraded())
+        what = f"the bad {kind} of {broker.log.parent.name}"
+        self.note(what)
+        with self.faults.applied(kind, broker):
+            if is_mixed := self.upgraded() != self.cluster.brokers:
+                self.pause(MIXED_FAULT_SECONDS)
+            else:
+                self.wait(f"a drain for {what}", partial(self.faults.is_drained, kind, broker))
+                self.note(f"drained for {what}")
+            self.await_progress()
+            yield
+        self.note(f"end of {what}")
+        (self.survived if is_mixed else self.drained)[kind] += 1
+
+    def roll(self, seconds: float, fault: str, is_new: bool) -> None:
+        """Changes the release of each broker. The fault comes while exactly one has the old release."""
+        for broker in self.shuffled(self.cluster.brokers):
+            end = time.monotonic() + seconds / len(self.cluster.brokers)
+            self.restart(broker, signal.SIGTERM, is_long=False, is_new=is_new)
+            # A later undo must bring back the records of each mix of releases.
+            self.operator.writer.step()
+            if len(self.upgraded()) == len(self.cluster.brokers) - 1:
+                with self.degraded(fault):
+                    self.operator.writer.step()
+            self.pause(end - time.monotonic())
+        self.cluster.binary = self.options.binary if is_new else self.options.old
+        self.await_health()
+
+    def upgrade(self) -> None:
+        """Upgrades, returns and upgrades again. Both releases must start with the greedy user's full pools."""
+        first, second, third = self.shuffled(KINDS)
+        with self.during("upgrade") as seconds:
+            self.roll(seconds, first, is_new=True)
+            with self.degraded(self.rng.choice(KINDS)):
+                self.operator.delete_too_early()
+        with self.greed.hoard():
+            with self.during("return") as seconds:
+                self.roll(seconds, second, is_new=False)
+            with self.during("second upgrade") as seconds:
+                self.roll(seconds, third, is_new=True)
+
+    def incidents(self) -> None:
+        """Undoes each mistake beside another fault, while the pools are full and a slow job runs."""
+        with self.greed.hoard():
+            for fault, mistake in zip(self.shuffled(KINDS), self.shuffled(MISTAKES), strict=True):
+                with self.jobs.command(), self.degraded(fault), self.operator.mistake(mistake):
+                    self.note(f"a {mistake} by mistake")
+                    self.await_progress()
+            self.await_health()
+
     def finalize(self) -> None:
         """Finalizes the upgrade, which must bring the cluster to the feature level of its brokers."""
-        self.cluster.binary = self.options.binary
         self.cluster.run("cluster", "finalize")
         await_metadata(self.cluster)
         status = self.cluster.http("GET", "/api/v1/cluster/status")[1]
@@ -217,20 +315,20 @@ class Soak:
             for pause, step in [one for workload in self.workloads for one in workload.start()]:
                 self.threads += running.enter_context(repeating(pause, step))
             with self.during("old release"):
-                pass
-            with self.during("upgrade") as seconds:
-                for broker in self.rng.sample(brokers, len(brokers)):
-                    end = time.monotonic() + seconds / len(brokers)
-                    self.restart(broker, signal.SIGTERM, is_long=False)
-                    self.pause(end - time.monotonic())
+                self.operator.writer.step()
+            self.upgrade()
             with self.during("finalized"):
                 self.finalize()
-            with self.during("kills") as seconds:
+            with self.during("incidents") as seconds:
+                for _ in rounds(seconds):
+                    self.incidents()
+            with self.during("kills") as seconds, self.jobs.command(), self.operator.mistake(self.rng.choice(MISTAKES)):
                 self.kill(brokers, seconds)
             with self.during("kills with one broker spared") as seconds:
                 self.kill([broker for broker in brokers if broker is not self.spared], seconds)
             with self.during("calm"):
-                pass
+                before = self.jobs.protected
+                self.wait("a slow job under steady leaders", lambda: self.jobs.protected > before)
         self.threads, self.phase = [], "verdicts"
 
     def judge_levels(self, phase: str, brokers: list[Broker]) -> str:
@@ -242,11 +340,13 @@ class Soak:
                 rows = self.samples[phase, broker]
                 begun, quarter = rows[0][0], (rows[-1][0] - rows[0][0]) / 4
                 early, late = (
-                    statistics.median(row[column] for row in rows if at <= (row[0] - begun) / quarter <= at + 1)
+                    statistics.median(
+                        [row[column] for row in rows if 0 <= row[0] - begun - at * quarter <= quarter] or [nan]
+                    )
                     for at in (1, 3)
                 )
                 pairs.append(f"{early:.4g} to {late:.4g}")
-                if late > early + tolerance:
+                if not late <= early + tolerance:
                     risen.append(f"{name} of broker {self.cluster.brokers.index(broker) + 1}")
             texts.append(f"{name} {', '.join(pairs)} (may rise by {tolerance:g})")
         if self.options.minutes < LEAST_JUDGED_MINUTES:
@@ -261,6 +361,7 @@ class Soak:
         anonymous.login = None
         for broker in self.cluster.brokers:
             lines = [line for line in broker.log.read_text().splitlines() if " ERROR " in line or "panicked" in line]
+            lines = [line for line in lines if line not in self.faults.expected]
             assert not lines, f"{len(lines)} errors in {broker.log.parent.name}: {lines[:5]}"
             answers = [
                 one.http("GET", "/api/v1/cluster/status", broker=broker) for one in (anonymous, self.user, self.cluster)
@@ -270,12 +371,19 @@ class Soak:
             plain, total = (metric(self.cluster, broker, f"millrace_peer_{it}connections") for it in ("plain_", ""))
             assert total and not plain, f"{plain} of {total} connections between brokers have no TLS"
         return (
-            f"3 upgrades and {self.kills} kills at a round trip of {ROUND_TRIP_MS} ms; no other exit, no error logged"
+            f"9 restarts and {self.kills} kills at a round trip of {ROUND_TRIP_MS} ms; no other exit, no error logged"
         )
+
+    def judge_faults(self) -> str:
+        """Each fault has met a mixed cluster and an upgraded one."""
+        summary = f"survived beside the old release {dict(self.survived)}; named and drained {dict(self.drained)}"
+        assert self.survived.keys() == self.drained.keys() == set(KINDS), summary
+        return summary
 
     def judge(self) -> bool:
         """Prints each verdict. Returns whether none has failed."""
         verdicts: dict[str, Callable[[], str]] = {type(one).__name__.lower(): one.judge for one in self.workloads}
+        verdicts |= {"operator": self.operator.judge, "degraded brokers": self.judge_faults}
         verdicts["levels of the spared broker"] = partial(
             self.judge_levels, "kills with one broker spared", [self.spared]
         )
@@ -293,14 +401,15 @@ def soak(options: argparse.Namespace) -> str:
         for broker, advertised in zip(cluster.brokers, routes, strict=True):
             broker.flags += ["--set", f"advertised.peer.listener={advertised}"]
         stack.enter_context(relay(options.bench, ROUND_TRIP_MS, routes))
+        faults = Faults(cluster)
         stack.enter_context(cluster)
         try:
-            story = Soak(options, cluster, stack, list(routes))
+            story = Soak(options, faults, stack, list(routes))
             story.run()
             assert story.judge(), "a verdict has failed"
         except BaseException as error:
             kept = TOOLS / "soak-logs" / cluster.folder.name
-            shutil.copytree(cluster.folder, kept, ignore=shutil.ignore_patterns("data", "secure", "linearizable"))
+            shutil.copytree(cluster.folder, kept, ignore=shutil.ignore_patterns("data", "secure", "fault*"))
             shutil.copy(store.folder / "log", kept / "store.log")
             error.add_note(f"the logs are in {kept}")
             raise
@@ -320,7 +429,13 @@ def main() -> None:
     options.bench = options.bench or options.binary.with_name("millrace-bench")
     need("build millrace-bench, or name it with --bench", str(options.bench))
     need("see https://go.dev/doc/install", "go")
-    options.old = options.old or releases.built(RELEASES[-1])
+    need("apt-get install gcc nftables", "cc", "nft")
+    need_root()
+    # The private network allows no downloads.
+    options.old = (options.old or releases.built(RELEASES[-1])).resolve()
+    seaweedfs()
+    checker()
+    isolate()
     os.environ |= EXACT_MEMORY
     # Without a handler, this signal would leave the brokers and the store running.
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import fastavro
@@ -28,6 +29,7 @@ from machine import run
 from schemas import expect, record
 from soak_kafka import TIERED, Workload, await_metadata, send
 from tiered import create
+from tiered_tools import TOOLS
 
 # The statuses of a request that has not reached a broker, and of one without an answer.
 NOT_SENT, UNKNOWN = 503, 504
@@ -44,6 +46,13 @@ def ask(
         is_refused = isinstance(error, urllib.error.URLError) and isinstance(error.reason, ConnectionRefusedError)
         return NOT_SENT if is_refused else UNKNOWN, {}, ""
     return status, answer, headers.get("etag", "")
+
+
+def checker() -> Path:
+    """Builds the program that judges the history of keys. Only the first build needs the network."""
+    program = TOOLS / "soak-linearizable"
+    run("go", "-C", CHECKS / "linearizable", "build", "-buildvcs=false", "-o", program, ".")
+    return program
 
 
 def micros() -> int:
@@ -71,8 +80,6 @@ class Keys(Workload):
     GROUP_SECONDS, TTL_MS = 15, 1500
 
     def start(self) -> list[tuple[float, Callable[[], object]]]:
-        self.checker = self.admin.folder / "linearizable"
-        run("go", "-C", CHECKS / "linearizable", "build", "-buildvcs=false", "-o", self.checker, ".")
         self.admin.run("kv", "create", "state", "--replication-factor=3")
         self.admin.run("topic", "alter", "state", "--config=segment.bytes=65536")
         await_metadata(self.admin)
@@ -158,7 +165,7 @@ class Keys(Workload):
     def judge(self) -> str:
         file = self.admin.folder / "keys.jsonl"
         file.write_text("".join(json.dumps(op) + "\n" for op in self.history))
-        verdict, counts = run(self.checker, file).strip(), self._count()
+        verdict, counts = run(checker(), file).strip(), self._count()
         assert counts["Fence"] and counts["KeyOffset"] and counts["renew"], f"too few kinds of outcomes: {counts}"
         return (
             f"{verdict}; {counts['acquire']} grants, {counts['Fence']} old tokens and {counts['KeyOffset']} other "

@@ -135,7 +135,7 @@ class Transactions(Workload):
     def start(self) -> list[tuple[float, Callable[[], object]]]:
         for topic in ("orders", "invoices"):
             create(self.admin, topic, TIERED)
-        self.writer, self.rng = Writer(self.user, "orders", 1), random.Random(self.seed)
+        self.writer = Writer(self.user, "orders", 1)
         # The outcome of each transaction. Its records begin with its index.
         self.outcomes: list[str] = []
         self.copied = self.hidden = 0
@@ -184,7 +184,7 @@ class Transactions(Workload):
         errors: list[KafkaError | None] = []
         ends = {one.partition() or 0: (one.offset() or 0) + 1 for one in batch}
         offsets = [TopicPartition("orders", *end) for end in ends.items()]
-        outcome = "aborted" if self.rng.randrange(4) == 0 else "committed"
+        outcome = "aborted" if len(self.outcomes) % 4 == 3 else "committed"
         try:
             self.output.begin_transaction()
             for one in batch:
