@@ -13,6 +13,7 @@ pub(crate) const GATE: &str = "gate";
 const PURE_CRATES: &[&str] = &[
     "millrace-types",
     "millrace-protocol",
+    "millrace-pools",
     "millrace-raft",
     "millrace-metadata",
     "millrace-coordinator",
@@ -21,6 +22,10 @@ const PURE_CRATES: &[&str] = &[
     "millrace-cluster",
     "millrace-node",
 ];
+/// Cores that use the client's core. The crate of the client may bring impure dependencies, but no other one may.
+const CLIENT_USERS: &[&str] = &["millrace-ask", "millrace-backup", "millrace-mirror"];
+/// Hides the client from `cargo tree`. The metadata has its own check, in which the client adds no features to `rand`.
+const WITHOUT_CLIENT: &[&str] = &["--prune", "millrace-client", "--prune", "millrace-metadata"];
 /// Runtimes, actor frameworks, sockets and random sources.
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
@@ -95,11 +100,12 @@ pub(crate) fn step<T>(name: &str, work: impl FnOnce() -> Result<T, String>) -> R
     result
 }
 
-/// Checks that no crate in `PURE_CRATES` depends on a runtime, an actor framework or a socket, directly or through
-/// another crate.
+/// Checks that no core depends on a runtime, an actor framework or a socket, directly or through another crate.
 fn purity(root: &Path) -> Result<(), String> {
-    for package in PURE_CRATES {
-        let tree = cargo::output(root, &["tree", "--locked", "-p", package, "-e", "normal", "--prefix", "none"])?;
+    for package in PURE_CRATES.iter().chain(CLIENT_USERS) {
+        let hidden: &[&str] = if CLIENT_USERS.contains(package) { WITHOUT_CLIENT } else { &[] };
+        let command = ["tree", "--locked", "-p", package, "-e", "normal", "--prefix", "none"];
+        let tree = cargo::output(root, &[&command[..], hidden].concat())?;
         if let Some(found) = impure(&String::from_utf8_lossy(&tree)) {
             return Err(format!("{package} depends on {found}; see `cargo tree -p {package} -e normal -i {found}`"));
         }
@@ -117,6 +123,14 @@ fn impure(tree: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_core_is_checked() {
+        for folder in std::fs::read_dir(crate::root().join("core")).unwrap() {
+            let name = format!("millrace-{}", folder.unwrap().file_name().to_string_lossy());
+            assert!(PURE_CRATES.iter().chain(CLIENT_USERS).any(|listed| *listed == name), "{name}");
+        }
+    }
 
     #[test]
     fn finds_a_runtime_anywhere_in_the_tree() {

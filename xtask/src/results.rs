@@ -59,6 +59,11 @@ impl Results {
         self.records.iter().filter(move |record| record.step == step)
     }
 
+    /// Returns the time for which `step` has run on committed code.
+    pub(crate) fn time(&self, step: &str) -> Duration {
+        self.of(step).filter(|record| record.subject.is_some()).map(|record| record.time).sum()
+    }
+
     /// Returns the last outcome of `step` on `subject`.
     pub(crate) fn last(&self, step: &str, subject: Option<&str>) -> Option<Outcome> {
         let is_meant = |record: &&Record| subject.is_some() && record.subject.as_deref() == subject;
@@ -89,8 +94,13 @@ mod tests {
     use super::*;
 
     fn record(file: &Path, step: &str, subject: Option<&str>, outcome: Outcome) -> Results {
-        let record =
-            Record { step: step.into(), subject: subject.map(Into::into), outcome, amount: 1, time: Duration::ZERO };
+        let record = Record {
+            step: step.into(),
+            subject: subject.map(Into::into),
+            outcome,
+            amount: 1,
+            time: Duration::from_secs(1),
+        };
         Results::of_file(file.into()).unwrap().record(record).unwrap();
         Results::of_file(file.into()).unwrap()
     }
@@ -109,6 +119,16 @@ mod tests {
     fn a_result_with_uncommitted_changes_does_not_count() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(record(&folder.path().join("results"), "api", None, Outcome::Passed).last("api", None), None);
+    }
+
+    #[test]
+    fn the_times_of_a_step_on_committed_code_add_up() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("results");
+        for (step, subject) in [("seeds", Some("a1")), ("seeds", None), ("deb", Some("a1"))] {
+            record(&file, step, subject, Outcome::Passed);
+        }
+        assert_eq!(record(&file, "seeds", Some("b2"), Outcome::Failed).time("seeds"), Duration::from_secs(2));
     }
 
     #[test]

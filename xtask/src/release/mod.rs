@@ -36,7 +36,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     if !report(ci::GATE, results.last(ci::GATE, Some(&git::head(root)?))) {
         missing.push("the gate has not passed on this commit: cargo xtask ci".to_owned());
     }
-    let lacking = searches::all(root)?.iter().filter(|search| !search.report(&results)).count();
+    let all = searches::all(root)?;
+    let lacking = all.iter().filter(|search| !search.report(&results)).count();
+    searches::report_time(&all, &results);
     if lacking > 0 {
         missing.push(format!("{lacking} searches have not run enough: cargo xtask search"));
     }

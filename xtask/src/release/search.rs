@@ -87,10 +87,10 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         println!("the code has uncommitted changes, so only failures count");
     }
     let results = Results::read(root)?;
-    let mut searches = searches::all(root)?;
-    searches.retain(|search| options.selects(&search.work));
+    let all = searches::all(root)?;
+    let searches: Vec<&Search> = all.iter().filter(|search| options.selects(&search.work)).collect();
     let task = |search| Task { search, missing: options.missing(search, &results), error: None };
-    let mut tasks: Vec<Task> = searches.iter().map(task).collect();
+    let mut tasks: Vec<Task> = searches.iter().copied().map(task).collect();
     let turn = options.minutes.unwrap_or_default() / u32::try_from(tasks.len().max(1)).unwrap_or(u32::MAX);
     let run = Run {
         root,
@@ -107,6 +107,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     limit::until(deadline, || while run.round(&mut tasks) {});
     let lacking = searches.iter().filter(|search| !search.report(&run.results())).count();
     println!("{lacking} of these {} searches have not run enough for a release", searches.len());
+    searches::report_time(&all, &run.results());
     all_passed(tasks.into_iter().map(|task| task.error.map_or(Ok(()), Err)))?;
     if run.is_interrupted.load(Ordering::SeqCst) { Err("the search was interrupted".to_owned()) } else { Ok(()) }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use clap::ValueEnum;
 
@@ -223,6 +224,12 @@ impl Search {
         }
         passed
     }
+}
+
+/// Prints the total time of `searches`. Turns that have run side by side each count in full.
+pub(super) fn report_time(searches: &[Search], results: &Results) {
+    let minutes = searches.iter().map(|search| results.time(&search.name)).sum::<Duration>().as_secs() / 60;
+    println!("the turns of all searches since the last release add up to {} h {} min", minutes / 60, minutes % 60);
 }
 
 #[cfg(test)]

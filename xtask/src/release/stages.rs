@@ -31,6 +31,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "core/metadata/src/membership",
             "storage/src/disk",
             "storage/src/flusher",
+            "testing/checks/faults.c",
             "testing/checks/linearizable",
         ],
     ),

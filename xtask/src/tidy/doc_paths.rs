@@ -2,17 +2,19 @@
 //!
 //! The check covers link targets, and words in backticks outside code blocks. A word counts as a path of the project if
 //! its first part is a folder of the project, or if it is the bare name of a `.rs` or `.md` file. `{a,b}` and `*` are
-//! expanded.
+//! expanded. The `#anchor` of a link to a Markdown document must name one of its headings.
 
 use super::{Project, Violation};
 use crate::tree::Tree;
 
-/// Reports paths that do not exist.
+/// Reports paths and anchors that do not exist.
 pub(crate) fn check(project: &Project) -> Vec<Violation> {
     let mut found = Vec::new();
     for (document, text) in project.texts.iter().filter(|(path, _)| path.ends_with(".md")) {
         for (line, word, is_link) in candidates(text) {
-            if !expand(&word).iter().all(|path| exists(&project.tree, document, path, is_link)) {
+            let (paths, anchor) = word.split_once('#').filter(|_| is_link).unwrap_or((word.as_str(), ""));
+            let has_files = expand(paths).iter().all(|path| exists(&project.tree, document, path, is_link));
+            if !has_files || !has_anchor(project, document, paths, anchor) {
                 found.push(Violation {
                     check: "paths",
                     subject: document.clone(),
@@ -26,22 +28,49 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
     found
 }
 
+/// Returns the lines outside code blocks, each with its 0-based number.
+fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut in_block = false;
+    text.lines().enumerate().filter(move |(_, line)| {
+        let is_fence = line.trim_start().starts_with("```");
+        in_block ^= is_fence;
+        !is_fence && !in_block && !line.starts_with("    ")
+    })
+}
+
+/// Whether the link `path#anchor` in `document` finds its heading. Only Markdown documents are checked.
+fn has_anchor(project: &Project, document: &str, path: &str, anchor: &str) -> bool {
+    if anchor.is_empty() {
+        return true;
+    }
+    let target = if path.is_empty() { document.to_owned() } else { join(document, &format!("../{path}")) };
+    let text = project.text(&target).filter(|_| target.ends_with(".md"));
+    text.is_none_or(|text| anchors(text).iter().any(|one| one == anchor))
+}
+
+/// Returns the anchors of the headings, as GitHub forms them. A repeated heading gets a number.
+fn anchors(text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for title in prose(text).filter_map(|(_, line)| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')) {
+        let mut plain = title.trim().to_lowercase().replace(' ', "-");
+        plain.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        let (mut anchor, mut repeats) = (plain.clone(), 0);
+        while found.contains(&anchor) {
+            repeats += 1;
+            anchor = format!("{plain}-{repeats}");
+        }
+        found.push(anchor);
+    }
+    found
+}
+
 /// Returns words that may be paths: the 1-based line number, the word, and whether it is the target of a link.
 fn candidates(text: &str) -> Vec<(usize, String, bool)> {
     let mut found = Vec::new();
-    let mut in_block = false;
-    for (index, line) in text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            in_block = !in_block;
-            continue;
-        }
-        if in_block || line.starts_with("    ") {
-            continue;
-        }
+    for (index, line) in prose(text) {
         let quoted = line.split('`').skip(1).step_by(2);
         found.extend(quoted.map(|word| (index + 1, word.to_owned(), false)));
         let targets = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        let targets = targets.map(|target| target.split('#').next().unwrap_or_default());
         let inside = targets.filter(|target| !target.is_empty() && !target.contains(':'));
         found.extend(inside.map(|target| (index + 1, target.to_owned(), true)));
     }
@@ -115,7 +144,8 @@ mod tests {
     fn faults(text: &str) -> Vec<String> {
         let files = ["core/node/src/lib.rs", "docs/adr/0001-a.md", "docs/README.md", "README.md"];
         let tree = Tree { files: files.iter().map(|path| ((*path).to_owned(), 1)).collect() };
-        let texts = vec![("docs/README.md".to_owned(), text.to_owned())];
+        let texts =
+            vec![("docs/README.md".to_owned(), text.to_owned()), ("README.md".to_owned(), "# Start".to_owned())];
         check(&Project { tree, sources: Vec::new(), texts }).into_iter().map(|violation| violation.message).collect()
     }
 
@@ -134,6 +164,17 @@ mod tests {
     fn links_are_relative_to_the_document() {
         assert_eq!(faults("[a](adr/0001-a.md#x) [b](../README.md) [c](https://example.org/x)"), Vec::<String>::new());
         assert_eq!(faults("[a](0001-a.md)"), ["`0001-a.md` does not exist"]);
+    }
+
+    #[test]
+    fn an_anchor_must_name_a_heading() {
+        let page = "# The `a.b` key\n## Limits\n## Limits\n```\n# comment\n```\n";
+        for link in ["#the-ab-key", "#limits", "README.md#limits-1", "../README.md#start"] {
+            assert_eq!(faults(&format!("{page}[a]({link})")), Vec::<String>::new());
+        }
+        for link in ["#start", "#comment", "#limits-2", "../README.md#limits"] {
+            assert_eq!(faults(&format!("{page}[a]({link})")), [format!("`{link}` does not exist")]);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ fn seeds_are_new_and_accumulate_until_the_next_release() {
     assert!(project.passes("search seeds --kinds keys").contains("passed   seeds keys: 2200 of 2000"));
     project.change("Cargo.toml", "[workspace.metadata.release]\ncommits = [\"1\"]\n");
     search(5, "missing  seeds keys: 5 of 2000");
+    search(5, "since the last release add up to 0 h");
 }
 
 #[test]
