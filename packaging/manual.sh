@@ -5,5 +5,5 @@ set -euo pipefail
 mkdir -p "$1"
 folder=$(realpath "$1")
 cd "$(dirname "$0")/.."
-find ./*.md docs client/*.md client/examples bench/{.,clients,etcd,results}/README.md bench/results/*.svg \
+find ./*.md docs client/*.md client/examples bench/*.md bench/{clients,etcd,results}/README.md bench/results/*.svg \
   testing/checks/systems/README.md -type f -exec install -D -m 644 {} "$folder/{}" ';'

@@ -5,7 +5,7 @@ set -euo pipefail
 # shellcheck source=common.sh
 source /usr/local/lib/millrace/common.sh
 tool=${BASH_SOURCE[0]##*/} tool=${tool%.sh}
-arguments=("$@") passed=() connection=() patience=60
+arguments=("$@") passed=() connection=() max_wait=60
 declare -A given=()
 
 # Reads the flags into `given`. $1 is the command of `millrace` that replaces the tool. $2 lists the switches, $3 the
@@ -47,7 +47,7 @@ parse() {
 has() { [[ ${given[$1]-} ]]; }
 need() { has "$1" || refuse "$tool: --$1 is missing"; }
 # Kafka's tools wait for a broker that is still starting, and init containers rely on that.
-call() { millrace "$@" "${connection[@]}" --timeout "$patience"; }
+call() { millrace "$@" "${connection[@]}" --timeout "$max_wait"; }
 first_column() { sed '1d; s/ .*//'; }
 
 # Prints a client address of this node, if $1 is the address of its controller.
@@ -71,7 +71,7 @@ client_address() {
 call_until_idle() {
   local child last=${EPOCHREALTIME/[.,]/} limit=${given[timeout-ms]}
   [[ $limit == +([0-9]) ]] || refuse "$tool: --timeout-ms needs a number of milliseconds"
-  exec 3< <(exec millrace "$@" "${connection[@]}" --timeout "$patience")
+  exec 3< <(exec millrace "$@" "${connection[@]}" --timeout "$max_wait")
   child=$!
   trap 'kill "$child" 2>/dev/null' INT TERM
   while kill -0 "$child" 2>/dev/null; do
@@ -123,7 +123,7 @@ topics() {
 
 # Waits at most $2 seconds for $1 brokers.
 await_brokers() {
-  local patience=$2
+  local max_wait=$2
   until (($(call broker list | first_column | wc -l) >= $1)); do
     ((SECONDS < $2)) || return
     sleep 0.5
@@ -171,7 +171,7 @@ configs() {
       ;;
     users,yes,SCRAM-*])
       # With ZooKeeper, a script can add users before it starts the broker.
-      if has zookeeper && ! patience=1 call broker list &>/dev/null; then
+      if has zookeeper && ! max_wait=1 call broker list &>/dev/null; then
         add_credentials "$name" &
       else
         add_credentials "$name"

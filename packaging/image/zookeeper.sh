@@ -85,7 +85,7 @@ seems_first() {
 }
 
 meet_at_zookeeper() {
-  local connect host answers line=none patience=30
+  local connect host answers line=none max_wait=30
   local remedy="name all brokers in MILLRACE_JOIN, or remove KAFKA_ZOOKEEPER_CONNECT if this broker is alone"
   connect=$(setting zookeeper.connect)
   [[ $connect && ! $(setting process.roles)$(property 'cluster.(join|file)') ]] || return 0
@@ -93,14 +93,14 @@ meet_at_zookeeper() {
   host=$(own_host)
   case $connect in
     # Testcontainers names a ZooKeeper in the broker's own container, where there is none.
-    localhost:* | 127.0.0.1:*) patience=0.5 ;;
-    *) getent hosts "${connect%%[:,/]*}" >/dev/null || patience=3 ;;
+    localhost:* | 127.0.0.1:*) max_wait=0.5 ;;
+    *) getent hosts "${connect%%[:,/]*}" >/dev/null || max_wait=3 ;;
   esac
   # The first broker may run without a node, if ZooKeeper came late. The pause lets it register before the others.
-  seems_first "$host" || { sleep 2 && patience=$((${patience%.*} + 5)); }
+  seems_first "$host" || { sleep 2 && max_wait=$((${max_wait%.*} + 5)); }
   say "asking the ZooKeeper at $connect for other brokers"
   exec {answers}< <(stay_registered "$connect" "$host")
-  if read -rt "$patience" -u "$answers" line; then
+  if read -rt "$max_wait" -u "$answers" line; then
     while [[ $line == registered ]]; do
       read -rt 40 -u "$answers" line || has_data "${data-}" ||
         refuse "other brokers use $connect, but none opens port $PEER_PORT." \
