@@ -41,10 +41,13 @@ impl Log {
         if tier.known_folder() == 0 || tier.local_start <= self.log_start() || !self.is_readable() {
             return;
         }
-        let mut lost_at = self.noted_loss().filter(|at| at.abs_diff(now.wall) < RETRY_PERIOD_MS);
-        if self.lacks_snapshots(tier) {
+        let noted = self.noted_loss();
+        let mut lost_at = noted.map(|(at, _)| at).filter(|at| at.abs_diff(now.wall) < RETRY_PERIOD_MS);
+        // An idle log gets no new snapshot, so each start would find the same loss again.
+        let start = i32::try_from(tier.local_start & i64::from(i32::MAX)).unwrap_or(0);
+        if noted.is_none_or(|(_, of_start)| of_start != start) && self.lacks_snapshots(tier) {
             let is_noted =
-                self.write_to_starts(LOSS_NOTE, &encode(now.wall, 0)).is_some_and(|file| file.flush().is_ok());
+                self.write_to_starts(LOSS_NOTE, &encode(now.wall, start)).is_some_and(|file| file.flush().is_ok());
             tracing::error!(partition = %self.partition, is_noted, "all producer snapshots are lost; retried batches fail unless another replica leads");
             lost_at = Some(now.wall);
         }
@@ -54,9 +57,10 @@ impl Log {
         }
     }
 
-    fn noted_loss(&self) -> Option<Timestamp> {
+    /// The time of the last loss, and the low 31 bits of the local start at that time.
+    fn noted_loss(&self) -> Option<(Timestamp, i32)> {
         let notes = read_whole(&self.home.disk, &self.home.dir.join(STARTS)).ok()?;
-        decode(notes.get(LOSS_NOTE..)?).map(|(at, _)| at)
+        decode(notes.get(LOSS_NOTE..)?)
     }
 
     fn lacks_snapshots(&self, tier: TierState) -> bool {

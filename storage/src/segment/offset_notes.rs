@@ -3,7 +3,7 @@
 //! `committed` has the committed offset, with the epoch of the record before it. `starts` has the local start, with the
 //! latest epoch if the log has no local record, or else 0. Its second note is the log start offset, with epoch 0.
 //! A third exists once idle producers were forgotten: the offset after their records, with the epoch before it.
-//! A fourth has the time at which the log was opened without its producer snapshots, with epoch 0.
+//! A fourth has the time at which the log was opened without its producer snapshots, with 31 bits of its local start.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -47,6 +47,18 @@ fn others_lead_while_the_lost_producers_may_retry() {
 }
 
 #[test]
+fn a_later_start_does_not_take_the_same_loss_for_a_new_one() {
+    let (mut stage, leader) = uploaded();
+    let damaged = (leader + 1) % 3;
+    for is_first in [true, false] {
+        stage.cluster.crash_after(damaged, CrashKind::Process, lose_snapshots);
+        stage.cluster.start(damaged);
+        assert_eq!(offer_leadership(&mut stage, damaged) == damaged, !is_first);
+        stage.cluster.run(900_000);
+    }
+}
+
+#[test]
 fn a_leader_without_its_producers_is_noticed() {
     assert_noticed(
         "a_leader_without_its_producers_is_noticed",
