@@ -55,8 +55,10 @@ enum PendingWrite {
 }
 
 impl GroupShard {
-    /// Takes over the producers' connections from the shard that ran on this broker until a reload.
+    /// Takes over the producers' connections and the holds on dead letters from the shard that ran on this broker until
+    /// a reload.
     pub fn inherit(&mut self, previous: &mut Self) {
+        self.shares.inherit_holds(&mut previous.shares);
         self.transactions.connections = std::mem::take(&mut previous.transactions.connections);
     }
 

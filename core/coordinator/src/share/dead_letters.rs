@@ -150,6 +150,10 @@ fn dead_jobs_from(delivery: &Delivery, from: Offset) -> Vec<DeadJob> {
 }
 
 impl ShareGroups {
+    pub(crate) fn inherit_holds(&mut self, previous: &mut Self) {
+        self.dead_letter_writer.holds = std::mem::take(&mut previous.dead_letter_writer.holds);
+    }
+
     /// Returns the next call with its token and its partition. The host makes it once all records so far are committed.
     pub(crate) fn next_dead_letter_call(&mut self) -> Option<(u64, TopicPartition, DeadLetterCall)> {
         let dead_letter_writer = &mut self.dead_letter_writer;

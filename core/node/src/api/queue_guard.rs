@@ -4,7 +4,7 @@
 //! that was sent before the request is never overlooked.
 //!
 //! If the deletion of a dead-letter topic passes, the check is repeated while the coordinators hold back new dead
-//! letters (queues Q20). The first round holds nothing, so a tool that repeats a refused deletion delays no job.
+//! letters (queues Q20). The first round holds nothing, so a deletion that it refuses delays no job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -407,6 +407,7 @@ fn a_topic_that_is_about_to_be_deleted_gets_no_dead_letter() {
     for group in ["g", "without state"] {
         let mut queue = Queue::new([(0, 0)], |it| it.has_dead_letters = true);
         assert!(hold(&mut queue, group, PARTITION.topic));
+        queue.stage.restart();
         assert_eq!(queue.fetch("a", 9), [0]);
         queue.decide("a", 0, REJECT);
         queue.pass(29_000);

@@ -129,7 +129,8 @@ impl Stage {
         let last: BTreeMap<_, _> = self.log.iter().enumerate().map(|(at, record)| (record.key.clone(), at)).collect();
         let kept = self.log.iter().enumerate().filter(|(at, record)| last[&record.key] == *at);
         self.log = kept.map(|(_, record)| record.clone()).collect();
-        self.shard = GroupShard::new(self.config.clone(), 0);
+        let mut previous = std::mem::replace(&mut self.shard, GroupShard::new(self.config.clone(), 0));
+        self.shard.inherit(&mut previous);
         self.set_metadata(self.metadata);
         for record in &self.log {
             self.shard.replay(&record.key, record.value.as_deref()).expect("it is readable");
