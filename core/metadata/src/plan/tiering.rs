@@ -111,8 +111,10 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> Com
         let numbered = entry.changes.iter().filter_map(|change| match change {
             Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, of_schemas)),
             Change::CreateTopic(topic) => {
-                let generation = image.membership().store_generation(&topic.name).min(MAX_GENERATION).max(restored);
-                CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides).then_some((topic.id, generation))
+                // A topic with the name of a deleted store may get its conditions only later.
+                let of_name = image.membership().store_generation(&topic.name).min(MAX_GENERATION);
+                let is_numbered = of_name > 0 || CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides);
+                is_numbered.then_some((topic.id, of_name.max(restored)))
             }
             _ => None,
         });

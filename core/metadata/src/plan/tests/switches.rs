@@ -164,6 +164,11 @@ fn a_store_begins_above_a_deleted_one_of_its_name() {
     let mut cluster = finalized(1, "");
     assert_eq!(["s", "other", "s", "s"].map(|name| use_store(&mut cluster, name)), [0, 0, 2, 4]);
     assert_eq!((0..20).map(|_| use_store(&mut cluster, "s")).max(), Some(32));
+    let without_conditions = ["other", "new"].map(|name| {
+        cluster.create_one(topic(name, 1, 1)).unwrap();
+        cluster.image.topic(name).unwrap().first_generation
+    });
+    assert_eq!(without_conditions, [2, 0]);
 }
 
 #[test]
