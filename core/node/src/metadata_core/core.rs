@@ -354,7 +354,7 @@ impl MetadataCore {
         }
         self.initial_users.answered(now.instant, ticket, &result);
         let Some(to) = self.asked.remove(&ticket) else { return };
-        if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere() {
+        if matches!(result, CommandResult::Failed(_)) || to.is_spread(&self.log, &self.image, epoch, &result) {
             let (to, result) = to.answer(&self.log, &self.image, epoch, result);
             self.await_leaders(now, to, result, out);
         } else {

@@ -30,6 +30,18 @@ impl Requester {
         Self { to, sets_conditions }
     }
 
+    /// Whether all brokers that matter have applied `epoch`. A degraded one matters only for its conditions.
+    pub(super) fn is_spread(&self, log: &Log, image: &Image, epoch: u64, result: &CommandResult) -> bool {
+        let is_confirmed = match result {
+            CommandResult::SetConfigs(outcomes) if self.sets_conditions => {
+                let mut changed = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
+                changed.all(|(resource, _)| unconfirmed(log, image, epoch, resource).is_none())
+            }
+            _ => true,
+        };
+        is_confirmed && epoch <= log.applied_everywhere()
+    }
+
     /// Returns the answer to a command that was decided at `epoch`.
     pub(super) fn answer(
         self,
@@ -77,10 +89,10 @@ impl AwaitingPropagation {
 
     /// Removes and returns the answers that are ready or have timed out.
     pub(super) fn release(&mut self, now: Now, log: &Log, image: &Image) -> Vec<(ReplyTo, CommandResult)> {
-        let everywhere = log.applied_everywhere();
-        let (due, later): (VecDeque<_>, _) = std::mem::take(&mut self.waiting)
-            .into_iter()
-            .partition(|(deadline, epoch, ..)| *epoch <= everywhere || *deadline <= now.instant);
+        let (due, later): (VecDeque<_>, _) =
+            std::mem::take(&mut self.waiting).into_iter().partition(|(deadline, epoch, to, result)| {
+                *deadline <= now.instant || to.is_spread(log, image, *epoch, result)
+            });
         self.waiting = later;
         due.into_iter().map(|(_, epoch, to, result)| to.answer(log, image, epoch, result)).collect()
     }

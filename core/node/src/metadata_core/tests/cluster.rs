@@ -397,6 +397,16 @@ fn conditions_are_confirmed_only_when_the_replicas_have_them() {
 }
 
 #[test]
+fn the_confirmation_of_conditions_waits_for_a_degraded_broker() {
+    let mut cluster = Cluster::of_level(None, millrace_metadata::membership::FEATURE_LEVEL);
+    cluster.pass(10_000);
+    cluster.create(1, NewTopic { assignments: vec![(0, vec![BrokerId(3)])], ..NewTopic::with_defaults("slow") });
+    cluster.pass(3_000);
+    cluster.nodes.get_mut(&1).unwrap().core.set_degraded(vec![BrokerId(3)]);
+    assert_eq!(enable_conditions(&mut cluster, "slow"), None);
+}
+
+#[test]
 fn an_early_confirmation_of_conditions_is_noticed() {
     let rule = (Mutation::ConfirmConditionsEarly, conditions_are_confirmed_only_when_the_replicas_have_them as fn());
     assert_noticed("an_early_confirmation_of_conditions_is_noticed", &[rule]);
