@@ -87,7 +87,7 @@ pub(crate) trait Stage: ValueEnum + Debug + Send + Sync + 'static {
 /// A long check, which is repeated only after a change of its subject.
 #[derive(Debug, Clone, ValueEnum)]
 pub(crate) enum Candidate {
-    /// Run all features on three brokers for 45 minutes, through an upgrade and kills.
+    /// Run all features on three brokers for 55 minutes, through an upgrade, a return, faults and kills.
     Soak,
     /// Check tiered storage on real stores, through kills, pauses and outages.
     Tiered,

@@ -20,7 +20,7 @@ const AFTERMATH: Micros = 1_500_000;
 /// The faults end after this time, even if they have held the upgrade up.
 const LONGEST: Micros = 20_000_000;
 /// The operator waits for so long for a broker to stop, or to get ready.
-const PATIENCE: Micros = 1_000_000;
+const MAX_WAIT: Micros = 1_000_000;
 const POLL: Micros = 20_000;
 
 /// The state that only these runs have.
@@ -141,9 +141,9 @@ async fn restart(handle: &Handle, at: usize, is_upgraded: bool) {
     wait_for(handle, move |world| world.brokers[at].is_ready()).await;
 }
 
-/// Returns whether the condition `holds` within the operator's patience.
+/// Returns whether the condition `holds` within [`MAX_WAIT`].
 async fn wait_for(handle: &Handle, holds: impl Fn(&World) -> bool + Copy + 'static) -> bool {
-    for _ in 0..PATIENCE / POLL {
+    for _ in 0..MAX_WAIT / POLL {
         handle.sleep(POLL).await;
         if handle.with(move |world| holds(world)).await {
             return true;
