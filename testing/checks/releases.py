@@ -1,5 +1,6 @@
 """Opens data directories that each release has written: after a clean stop, a kill and a power cut. Then upgrades
 a cluster of the last release under load, and those of earlier ones until an upgrade has raised the feature level.
+Also checks that each release's flags, keys and routes still exist.
 
 Usage: `releases.py BINARY`. It needs root. The first run builds the releases, without optimization.
 """
@@ -17,6 +18,7 @@ from confluent_kafka import Consumer, TopicPartition
 from brokers import Cluster, until
 from disks import Ledger, disk
 from machine import RELEASES, ROOT, isolate, passed, run
+from releases_names import compare
 from tiered_clients import PARTITIONS, Reader, Writer, read_back, repeating
 
 BUILT = ROOT / "target/checks/releases"
@@ -145,6 +147,7 @@ def main() -> None:
     releases = [built(commit) for commit in RELEASES]
     isolate()
     for old in releases:
+        passed(compare(binary, old, old.name))
         for ending in ("a clean stop", "a kill", "a power cut"):
             passed(result := check(binary, old, ending))
     assert " 0 in the" not in result, "the last release has left no journal to replay"
