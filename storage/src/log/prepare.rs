@@ -337,6 +337,8 @@ impl Log {
             }
             if let Some((offset, bytes)) = snapshot
                 && let Err(error) = write_snapshot(&home, offset, &bytes)
+                // A deletion of the log removes the temporary file before the directory.
+                && !error.is_not_found()
             {
                 tracing::warn!(%error, "cannot write the producer snapshot; the next start replays the active segment");
             }
