@@ -27,6 +27,7 @@ fn with_records(site: &Site, more: &[&str]) -> Broker {
 /// Deletes `topic`, and returns the command that the deletion recommends.
 fn delete(site: &Site, broker: &Broker, topic: &str) -> String {
     let output = site.ends(broker, &format!("topic delete {topic}"), 0, "can be undone until");
+    assert!(output.contains("Later records do not return"), "{output}");
     output.split('`').nth(1).and_then(|line| line.strip_prefix("millrace ")).expect("a command").to_owned()
 }
 

@@ -77,7 +77,7 @@ impl UndoOutlook {
         let until = point.expires_at.map_or_else(|| "the point is deleted".to_owned(), time);
         let (path, as_of, flag) = (&point.path, time(point.taken_at), if is_whole { "" } else { " --accept-loss" });
         let (target, rest) = match loss {
-            Loss::Topic => (String::new(), ""),
+            Loss::Topic => (String::new(), ". Later records do not return."),
             // `--replace` would also delete the newer records on the disks.
             Loss::RemoteRecords => {
                 (format!(" --as {name}-restored"), ". Later records that have left the disks are lost.")
@@ -146,5 +146,8 @@ async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -
             _ => {}
         }
     }
-    Ok(UndoOutlook::impossible(loss, "no restore point has the topic's records"))
+    // Any broker may be taking a point, and it is listed only after its uploads.
+    let cause = "no restore point has the topic's records. Only one that is being taken right now may still get them; \
+                 see `millrace backup list`";
+    Ok(UndoOutlook::impossible(loss, cause))
 }
