@@ -247,7 +247,12 @@ fn a_degraded_or_silent_broker_is_named_where_it_matters() {
     check(&[
         (|s| s.silence(1), Health::Slow, "broker 1 to answer", &["has not reported"]),
         (|s| s.degrade(3, DISK).silence(3), Health::Slow, "broker 3, which is degraded", &["500 ms", "is drained"]),
-        (|s| s.degrade(3, DISK).in_sync(&[1, 2]), Health::UnderReplicated, "broker 3", &["500 ms", "throttling"]),
+        (
+            |s| s.degrade(3, DISK).in_sync(&[1, 2]),
+            Health::UnderReplicated,
+            "broker 3 to recover",
+            &["500 ms", "throttling", "Writes do not wait"],
+        ),
         (|s| s.degrade(3, DISK).with(|s| s.topic.waits_for_all = false), Health::Healthy, "leads", &[]),
         (|s| s.degrade(3, DISK).depose(), Health::Unavailable, "an election", &["500 ms"]),
         (|s| s.degrade(3, Symptom::SlowLink(BrokerId(1), 300)), Health::Slow, "300 ms", &["MTU"]),

@@ -83,6 +83,10 @@ fn check_brokers(findings: &mut Findings<'_>, leader: &Leader) {
 fn check_follower(findings: &mut Findings<'_>, leader: &Leader, follower: BrokerId) {
     if !leader.in_sync.contains(&follower) {
         let awaited = catch_up(findings, leader.broker, follower, "is out of sync");
+        let needed = findings.topic.min_in_sync.max(findings.partition.majority());
+        if findings.topic.degradation(follower).is_some() && leader.in_sync.len() >= needed {
+            findings.say(format!("Writes do not wait for broker {follower} while it is out of sync."));
+        }
         return findings.wait(Health::UnderReplicated, &awaited);
     }
     let report = findings.partition.reports.get(&follower);
@@ -116,7 +120,8 @@ fn catch_up(findings: &mut Findings<'_>, leader: BrokerId, follower: BrokerId, s
     let lag = findings.partition.lag(leader, follower).map(|lag| format!(": it is {} behind", records(lag)));
     findings.say(format!("Broker {follower} {state}{}.", lag.unwrap_or_default()));
     let obstacle = check_contact(findings, leader, follower).or_else(|| findings.name_faults(follower));
-    obstacle.unwrap_or_else(|| format!("broker {follower} to catch up"))
+    let need = if findings.topic.degradation(follower).is_some() { "recover" } else { "catch up" };
+    obstacle.unwrap_or_else(|| format!("broker {follower} to {need}"))
 }
 
 /// Returns `None` if the leader reaches broker `id`. Otherwise adds findings about the cause, and returns a phrase for

@@ -293,8 +293,9 @@ fn unknown_logs(id: BrokerId, count: u64, names: &str) -> CauseText {
 
 fn behind(id: BrokerId, count: u64) -> CauseText {
     let summary = format!("Broker {id} is behind: {} a replica that is out of sync", partitions(count, "has", "have"));
-    let advice =
-        format!("After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}.");
+    let advice = format!(
+        "If it has just started, it catches up by itself. Otherwise check the disk and the network of broker {id}."
+    );
     ("out-of-sync", Some(id), summary, advice)
 }
 
