@@ -222,7 +222,7 @@ fn redrive(flags: &AdminFlags, path: &str, discard: bool, force: bool) -> Result
     };
     print(flags.json, &json!(all), || text)?;
     let lost = all.lost;
-    let lost = (lost > 0).then(|| format!("{lost} job(s) could not be sent: their records or their topics are gone"));
+    let lost = (lost > 0).then(|| format!("{lost} job(s) could not be sent: their records are gone"));
     let Some(why) = all.refusal else { return lost.map_or(Ok(()), |text| Err(CliError::new(text))) };
     lost.iter().for_each(|text| crate::complain(text));
     let text = format!("{} job(s) were refused, and stay dead until the next redrive: {why}", all.refused);

@@ -47,9 +47,10 @@ pub struct Redriven {
     pub sent: i64,
     /// The dead letters that were discarded.
     pub discarded: i64,
-    /// The dead letters whose jobs cannot be sent: the record is deleted and was not copied, or its topic is gone.
+    /// The dead letters whose jobs cannot be sent: the record is deleted and was not copied.
     pub lost: i64,
-    /// The jobs whose topic has refused them, or is not read by the queue. They stay dead until the next redrive.
+    /// The jobs whose topic has refused them, is missing, or is not read by the queue. They stay dead until the next
+    /// redrive.
     #[serde(default)]
     pub refused: i64,
     /// The reason for the first of these refusals.
@@ -92,12 +93,18 @@ impl Run<'_> {
         }
         let image = self.caller.node.directory.image();
         let origin = || {
-            let (topic, number) =
-                (image.topic(dead_letter.about("topic")?)?, dead_letter.about("partition")?.parse().ok()?);
-            Some((topic, number, dead_letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
+            let (name, number) = (dead_letter.about("topic")?, dead_letter.about("partition")?.parse().ok()?);
+            Some((name, number, dead_letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
         };
-        let Some((topic, number, offset)) = origin().filter(|(topic, at, _)| topic.assignment(*at).is_some()) else {
-            return Ok(Found::Lost);
+        let Some((name, number, offset)) = origin() else { return Ok(Found::Lost) };
+        // The deletion of a topic can be undone, so its jobs stay dead.
+        let Some(topic) = image.topic(name).filter(|topic| topic.assignment(number).is_some()) else {
+            let text = format!(
+                "letter {} is from partition {number} of topic {name}, which does not exist; restore or create it, or \
+                 give the job up with --discard",
+                dead_letter.offset
+            );
+            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
         };
         if self.read.iter().all(|it| it.partition.topic != topic.id) {
             let (name, id) = (&topic.name, self.id);
