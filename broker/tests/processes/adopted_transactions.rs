@@ -11,8 +11,12 @@ use crate::common::{Broker, text, until};
 const RETRIED: [ErrorCode; 3] =
     [ErrorCode::NotCoordinator, ErrorCode::CoordinatorLoadInProgress, ErrorCode::ConcurrentTransactions];
 
-/// Writes one record to `out` in a new transaction, and returns the request that commits it.
 fn checkpoint(broker: &Broker, id: &str, value: &str) -> EndTxnRequest {
+    checkpoint_in(broker, "out", id, value)
+}
+
+/// Writes one record to `topic` in a new transaction, and returns the request that commits it.
+pub(crate) fn checkpoint_in(broker: &Broker, topic: &str, id: &str, value: &str) -> EndTxnRequest {
     let mut client = broker.connect();
     let init = InitProducerIdRequest::default().with_transactional_id(Some(text(id).into()));
     let init = init.with_transaction_timeout_ms(900_000);
@@ -24,7 +28,7 @@ fn checkpoint(broker: &Broker, id: &str, value: &str) -> EndTxnRequest {
     let batch = BatchBuilder::new(now, Codec::None).producer(given.producer_id.0, given.producer_epoch, 0);
     let batch = batch.push(None, Some(value.as_bytes())).transactional().build().expect("a batch");
     let rows = vec![PartitionProduceData::default().with_records(Some(batch))];
-    let topics = vec![TopicProduceData::default().with_name(text("out").into()).with_partition_data(rows)];
+    let topics = vec![TopicProduceData::default().with_name(text(topic).into()).with_partition_data(rows)];
     let write = ProduceRequest::default().with_transactional_id(Some(text(id).into())).with_topic_data(topics);
     let write = write.with_acks(-1).with_timeout_ms(30_000);
     until("the write", || (client.call(&write, 12).responses[0].partition_responses[0].error_code == 0).then_some(()));
@@ -32,7 +36,7 @@ fn checkpoint(broker: &Broker, id: &str, value: &str) -> EndTxnRequest {
     commit.with_producer_id(given.producer_id).with_producer_epoch(given.producer_epoch)
 }
 
-fn answer(broker: &Broker, commit: &EndTxnRequest, version: i16) -> ErrorCode {
+pub(crate) fn answer(broker: &Broker, commit: &EndTxnRequest, version: i16) -> ErrorCode {
     let code = || ErrorCode::from_code(broker.connect().call(commit, version).error_code);
     until("the coordinator", || Some(code()).filter(|code| !RETRIED.contains(code)))
 }

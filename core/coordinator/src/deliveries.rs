@@ -147,6 +147,25 @@ impl Deliveries {
         self
     }
 
+    /// Inserts `count` finished offsets at `at`, which moves all later jobs. A state that ends below `at` stays.
+    #[must_use]
+    pub fn with_finished(mut self, at: Offset, count: Offset) -> Self {
+        let split = |span: &Span| {
+            let Range { start, end } = span.offsets;
+            [start..end.min(at), start.max(at) + count..end + count].map(|offsets| Span { offsets, ..span.clone() })
+        };
+        self.spans = self.spans.iter().flat_map(split).filter(|span| !span.offsets.is_empty()).collect();
+        self.next += if self.next < at { 0 } else { count };
+        self
+    }
+
+    /// Whether a job among `offsets` is unfinished, although the group has read all of them.
+    #[must_use]
+    pub fn awaits(&self, offsets: Range<Offset>) -> bool {
+        let overlaps = |span: &Span| span.offsets.start < offsets.end && offsets.start < span.offsets.end;
+        offsets.end <= self.next && self.spans.iter().any(overlaps)
+    }
+
     /// The lowest offset that is not finished.
     #[must_use]
     pub fn start(&self) -> Offset {
@@ -184,6 +203,19 @@ mod tests {
         let found = [55, 4, 2].map(cut).map(|it| (it.start(), it.next, it.finished()));
         assert_eq!(found, [(3, 55, 49), (3, 4, 3), (2, 2, 2)]);
         assert_eq!(Deliveries::cut("", 5), "");
+    }
+
+    #[test]
+    fn finished_offsets_move_the_later_jobs_and_widen_no_span() {
+        let with = |at| {
+            let moved = Deliveries::decode(state().with_finished(at, 2).encode().as_bytes()).unwrap();
+            (moved.next, Vec::from_iter(moved.spans.into_iter().map(|span| span.offsets)))
+        };
+        assert_eq!(with(3), (1_002, vec![5..6, 52..62]));
+        assert_eq!(with(4), (1_002, vec![3..4, 52..62]));
+        assert_eq!(with(55), (1_002, vec![3..4, 50..55, 57..62]));
+        assert_eq!([1_000, 1_001].map(|at| with(at).0), [1_002, 1_000]);
+        assert_eq!([4..50, 4..51, 4..1_001].map(|offsets| state().awaits(offsets)), [false, true, false]);
     }
 
     #[test]

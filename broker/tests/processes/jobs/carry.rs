@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use millrace_client::{Acknowledgement, AcknowledgementMode, ShareConfig, ShareConsumer};
+use millrace_types::ErrorCode;
 use serde_json::Value;
 use tempfile::tempdir;
 
+use crate::adopted_transactions::{answer, checkpoint_in};
 use crate::common::numbers::runtime;
 use crate::common::shell::Shell;
 use crate::common::site::Site;
@@ -16,6 +18,10 @@ const ONE_COORDINATOR: &str = "offsets.topic.num.partitions=1";
 /// Sends one job, which must be the next that a worker gets.
 fn work(shell: &Shell, value: &str, decision: Acknowledgement) {
     shell.feed(&format!("{value}\n"), "produce jobs", 0);
+    decide(shell, value, decision);
+}
+
+fn decide(shell: &Shell, value: &str, decision: Acknowledgement) {
     runtime().block_on(async {
         let mut config = ShareConfig::new(shell.0.as_str(), "jobs");
         (config.acknowledgement_mode, config.fetch_max_wait) =
@@ -84,6 +90,44 @@ fn a_queue_is_promoted_and_returns_with_its_settings_and_deliveries() {
     here.run("adopt return --all", 0);
     assert_eq!(counts(&source), [0, 1, 2].map(Some));
     assert_eq!(describe(&source)["configs"]["share.retry.backoff.ms"], "190000");
+}
+
+#[test]
+fn a_return_runs_no_finished_job_again_however_a_carried_transaction_has_ended() {
+    for commits in [false, true] {
+        let homes = [(); 2].map(|()| tempdir().expect("a directory"));
+        let [old, new] = homes.each_ref().map(|home| Broker::start(home.path(), &[ONE_COORDINATOR]));
+        let [source, here] = [&old, &new].map(|broker| Shell(broker.address.to_string()));
+        fill(&source);
+        let end = checkpoint_in(&old, "jobs", "sender", "carried").with_committed(commits);
+        here.run(&format!("adopt --from {}", source.0), 0);
+        here.run("adopt status --wait", 0);
+        here.run("adopt promote --all --still 1s --waive open-transactions", 0);
+        assert_eq!(answer(&new, &end, 2), ErrorCode::None);
+        if commits {
+            decide(&here, "carried", Acknowledgement::Accept);
+        }
+        work(&here, "failed here", Acknowledgement::Release);
+        work(&here, "done here", Acknowledgement::Accept);
+        let told = here.run("adopt return --all", 0);
+        assert!(!told.contains("only its start offset"), "{told}");
+        work(&source, "new", Acknowledgement::Accept);
+        assert_eq!(counts(&source), [0, 1, 2].map(Some));
+    }
+}
+
+#[test]
+fn dead_jobs_outlast_a_redrive_while_their_topic_is_missing() {
+    let home = tempdir().expect("a directory");
+    let broker = Broker::start(home.path(), &[ONE_COORDINATOR]);
+    let shell = Shell(broker.address.to_string());
+    shell.run("queue create jobs", 0);
+    add_dead(&shell);
+    shell.run("topic delete jobs", 0);
+    assert!(shell.run("queue redrive jobs", 5).contains("topic jobs, which does not exist"));
+    shell.run("queue create jobs", 0);
+    work(&shell, "new", Acknowledgement::Accept);
+    assert_eq!(shell.run("queue redrive jobs", 0), "sent 1 dead job(s) again\n");
 }
 
 #[test]

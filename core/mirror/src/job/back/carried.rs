@@ -26,6 +26,8 @@ pub(super) struct Owed<'a> {
     pub(super) from: Offset,
     /// A group at or below this offset keeps it, or it would skip records that do not return.
     pub(super) common: Offset,
+    /// The number of those below the cut.
+    pub(super) below_cut: Offset,
     transactions: Vec<&'a Carried>,
     /// The carried records that another one with their key follows below the cut. They must not become the last value.
     replaced: BTreeSet<Offset>,
@@ -43,13 +45,15 @@ impl<'a> Owed<'a> {
     ) -> Result<Self> {
         let from = transactions.iter().fold(cut, |least, one| least.min(one.offsets.start));
         let common = if stable < cut { cut } else { from };
-        let mut owed = Self { cut, from, common, transactions, replaced: BTreeSet::new() };
+        let mut owed = Self { cut, from, common, below_cut: 0, transactions, replaced: BTreeSet::new() };
         let mut reader = Reader::new(ours, partition, from..cut.min(stable), End::Stable);
         let (mut keys, mut count, mut is_unsure) = (BTreeMap::<u64, Vec<Offset>>::new(), 0, false);
         while let Some(batch) = reader.peek().await? {
             reader.records(&batch, |offset, record| {
                 let key = hash(record).filter(|_| partition.topic.settings.compact);
-                if !owed.has(&batch.header, offset) {
+                let is_owed = owed.has(&batch.header, offset);
+                owed.below_cut += Offset::from(is_owed && offset < cut);
+                if !is_owed {
                     owed.common = owed.common.max(offset);
                     owed.replaced.extend(key.and_then(|key| keys.remove(&key)).unwrap_or_default());
                     is_unsure |= count > KEYS_MAX;
@@ -62,6 +66,7 @@ impl<'a> Owed<'a> {
             })?;
             reader.pop();
         }
+        owed.below_cut -= Offset::try_from(owed.replaced.len()).unwrap_or(0);
         let text = || format!("{partition} has over {KEYS_MAX} carried records, which may replace newer values");
         checks.add(Condition::LostTransactions, is_unsure.then(text));
         Ok(owed)

@@ -1,18 +1,37 @@
 //! Gives share groups their deliveries at the source, once it has the records and the start offsets (rule E18).
 
+use std::ops::Range;
+
 use millrace_ask::deliveries::resume;
 use millrace_client::core::raw::Target;
 use millrace_coordinator::Deliveries;
 use millrace_types::Offset;
 use millrace_types::acl::Operation;
 
+use super::carried::Owed;
 use super::check::noted;
 use crate::error::{Error, Result};
+use crate::fetcher::batches::is_sources_own;
 use crate::job::context::Partition;
 use crate::job::reader::Reader;
 use crate::job::side::Side;
 use crate::readiness::{CheckResults, Condition};
 use crate::source::{self, End, Group, ask};
+
+/// The cut of a partition, and the records of carried transactions below it, which return too (rule E17).
+#[derive(Clone, Copy)]
+pub(super) struct Cut<'a> {
+    partition: Partition<'a>,
+    offset: Offset,
+    first_carried: Offset,
+    carried: Offset,
+}
+
+impl<'a> Cut<'a> {
+    pub(super) const fn of(partition: Partition<'a>, owed: &Owed<'_>) -> Self {
+        Self { partition, offset: owed.cut, first_carried: owed.from, carried: owed.below_cut }
+    }
+}
 
 fn state(group: &Group, partition: Partition<'_>) -> Option<Deliveries> {
     let committed = group.offsets.get(&(partition.topic.name.to_string(), partition.number));
@@ -21,9 +40,9 @@ fn state(group: &Group, partition: Partition<'_>) -> Option<Deliveries> {
 
 /// Carries the deliveries of our `groups` in the partitions with these `cuts`, and names all that stays behind.
 pub(super) async fn carry(
-    [ours, theirs]: &[Side<'_>; 2],
+    sides @ [_, theirs]: &[Side<'_>; 2],
     topics: &[&str],
-    cuts: &[(Partition<'_>, Offset)],
+    cuts: &[Cut<'_>],
     groups: &[Group],
     checks: &mut CheckResults<'_>,
 ) -> Result<()> {
@@ -32,7 +51,7 @@ pub(super) async fn carry(
         return Ok(());
     }
     let there = theirs.groups(topics).await?;
-    for &(partition, cut) in cuts {
+    for &cut @ Cut { partition, .. } in cuts {
         for group in &shares {
             let Some(own) = state(group, partition).filter(|own| !own.is_plain()) else { continue };
             let id = group.id.as_str();
@@ -41,7 +60,11 @@ pub(super) async fn carry(
                 checks.add(Condition::Deliveries, lack("the source takes no more"));
                 continue;
             };
-            let Some(new) = translate(ours, partition, cut, own).await? else {
+            if cut.carried > 0 && own.awaits(cut.first_carried..cut.offset) {
+                checks.add(Condition::Deliveries, lack("jobs of a carried transaction may be unfinished"));
+                continue;
+            }
+            let Some(new) = translate(sides, cut, own).await? else {
                 checks.add(Condition::Deliveries, lack("the clusters have other records above the cut"));
                 continue;
             };
@@ -61,11 +84,11 @@ pub(super) async fn carry(
     Ok(())
 }
 
-/// Moves `state` to the source's offsets, which lack our markers and aborted records above the cut.
+/// Moves `state` to the source's offsets, which lack our markers and aborted records above the cut. Before our
+/// records, the source has its abort markers of the carried transactions, and then the copies of the committed ones.
 async fn translate(
-    ours: &Side<'_>,
-    partition: Partition<'_>,
-    cut: Offset,
+    [ours, theirs]: &[Side<'_>; 2],
+    Cut { partition, offset: cut, carried, .. }: Cut<'_>,
     state: Deliveries,
 ) -> Result<Option<Deliveries>> {
     let image = ours.job.here.image();
@@ -79,11 +102,26 @@ async fn translate(
         (expected, next) = (offset + 1, next + 1);
     });
     visited.await?;
-    if next != note.source_end || note.upto < cut {
+    let inserted = note.source_end - next;
+    let markers = if inserted > carried { own_offsets(theirs, partition, cut..note.source_end).await? } else { 0 };
+    if inserted != markers + carried || note.upto < cut {
         return Ok(None);
     }
-    steps.push((note.upto, note.source_end));
-    Ok(Some(state.moved(|offset| at_source(&steps, offset))))
+    steps.push((note.upto, next));
+    Ok(Some(state.moved(|offset| at_source(&steps, offset)).with_finished(cut, inserted)))
+}
+
+/// Counts the offsets at the beginning of `offsets` that the source has written by itself.
+async fn own_offsets(theirs: &Side<'_>, partition: Partition<'_>, offsets: Range<Offset>) -> Result<Offset> {
+    let (mut reader, mut next) = (Reader::new(theirs, partition, offsets.clone(), End::High), offsets.start);
+    while let Some(batch) = reader.peek().await?
+        && batch.header.base_offset == next
+        && is_sources_own(partition.topic, &batch.header, &batch.bytes)
+    {
+        next = batch.header.last_offset() + 1;
+        reader.pop();
+    }
+    Ok(next - offsets.start)
 }
 
 fn at_source(steps: &[(Offset, Offset)], offset: Offset) -> Offset {

@@ -102,7 +102,7 @@ async fn run(
         partitions.iter().filter(|one| one.topic.adopted.iter().any(|it| it.fence.contains(&FenceAcl::DenyWrite)));
     *lifted = topic_ids(fenced.copied());
     lift(job, &partitions).await?;
-    let cuts: Vec<_> = streams.iter().map(|stream| (stream.partition, stream.owed.cut)).collect();
+    let cuts: Vec<_> = streams.iter().map(|stream| deliveries::Cut::of(stream.partition, &stream.owed)).collect();
     streams.retain(|stream| stream.left() > 0);
     if !streams.is_empty() {
         send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
