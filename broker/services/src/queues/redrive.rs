@@ -69,6 +69,12 @@ enum Found {
     Refused(ServiceError),
 }
 
+impl Found {
+    fn refused(text: String) -> Self {
+        Self::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text))
+    }
+}
+
 /// The state of one request.
 struct Run<'a> {
     caller: &'a Caller,
@@ -89,7 +95,7 @@ impl Run<'_> {
                  it; send the job by hand",
                 dead_letter.offset
             );
-            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
+            return Ok(Found::refused(text));
         }
         let image = self.caller.node.directory.image();
         let origin = || {
@@ -104,7 +110,7 @@ impl Run<'_> {
                  give the job up with --discard",
                 dead_letter.offset
             );
-            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
+            return Ok(Found::refused(text));
         };
         if self.read.iter().all(|it| it.partition.topic != topic.id) {
             let (name, id) = (&topic.name, self.id);
@@ -112,7 +118,7 @@ impl Run<'_> {
                 "letter {} is from topic {name}, which {id} does not read; start a worker first",
                 dead_letter.offset
             );
-            return Ok(Found::Refused(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text)));
+            return Ok(Found::refused(text));
         }
         if (topic.settings.compact || topic.settings.conditional_bytes.is_some()) && !self.asked.force {
             let text = format!(
