@@ -26,7 +26,7 @@ pub(super) struct Owed<'a> {
     pub(super) from: Offset,
     /// A group at or below this offset keeps it, or it would skip records that do not return.
     pub(super) common: Offset,
-    /// The number of those below the cut.
+    /// The number of records below the cut that return.
     pub(super) below_cut: Offset,
     transactions: Vec<&'a Carried>,
     /// The carried records that another one with their key follows below the cut. They must not become the last value.

@@ -52,6 +52,7 @@ pub(super) async fn carry(
     }
     let there = theirs.groups(topics).await?;
     for &cut @ Cut { partition, .. } in cuts {
+        let mut read = None;
         for group in &shares {
             let Some(own) = state(group, partition).filter(|own| !own.is_plain()) else { continue };
             let id = group.id.as_str();
@@ -64,10 +65,14 @@ pub(super) async fn carry(
                 checks.add(Condition::Deliveries, lack("jobs of a carried transaction may be unfinished"));
                 continue;
             }
-            let Some(new) = translate(sides, cut, own).await? else {
+            if read.is_none() {
+                read = Some(translation(sides, cut).await?);
+            }
+            let Some(Some(Translation { steps, inserted })) = &read else {
                 checks.add(Condition::Deliveries, lack("the clusters have other records above the cut"));
                 continue;
             };
+            let new = own.moved(|offset| at_source(steps, offset)).with_finished(cut.offset, *inserted);
             // After an earlier run, the group may have worked on at the source.
             if noted(partition).is_some() && !old.is_plain() && old.finished() >= new.finished() {
                 continue;
@@ -84,18 +89,24 @@ pub(super) async fn carry(
     Ok(())
 }
 
-/// Moves `state` to the source's offsets, which lack our markers and aborted records above the cut. Before our
-/// records, the source has its abort markers of the carried transactions, and then the copies of the committed ones.
-async fn translate(
+/// How the offsets of one partition above its cut differ at the source, which lacks our markers and aborted records.
+struct Translation {
+    /// Our offset and the source's at the beginning of each stretch without holes, and at the end.
+    steps: Vec<(Offset, Offset)>,
+    /// The number of offsets that the source has between the cut and our records: its abort markers of the carried
+    /// transactions, and then the copies of the committed ones.
+    inserted: Offset,
+}
+
+/// Reads both logs above the cut. Returns `None` if the source has other records there than a return has written.
+async fn translation(
     [ours, theirs]: &[Side<'_>; 2],
     Cut { partition, offset: cut, carried, .. }: Cut<'_>,
-    state: Deliveries,
-) -> Result<Option<Deliveries>> {
+) -> Result<Option<Translation>> {
     let image = ours.job.here.image();
     let topic = image.topic(&partition.topic.name);
     let note = topic.and_then(|topic| noted(Partition { topic, number: partition.number }));
     let note = note.ok_or_else(|| Error::refused(format!("{partition} was deleted")))?;
-    // Our offset and the source's at the beginning of each stretch without holes, and at the end.
     let (mut steps, mut expected, mut next) = (vec![(cut, cut)], cut, cut);
     let visited = Reader::new(ours, partition, cut..note.upto, End::Stable).visit(|offset, _| {
         steps.extend((offset != expected).then_some((offset, next)));
@@ -108,7 +119,7 @@ async fn translate(
         return Ok(None);
     }
     steps.push((note.upto, next));
-    Ok(Some(state.moved(|offset| at_source(&steps, offset)).with_finished(cut, inserted)))
+    Ok(Some(Translation { steps, inserted }))
 }
 
 /// Counts the offsets at the beginning of `offsets` that the source has written by itself.
