@@ -304,11 +304,11 @@ impl Keys {
         self.unannounced.first().filter(|_| self.is_readable()).map(|key| &**key)
     }
 
-    /// The lowest offset among the last records of held locks, if the index has reached `end`. Behind a corrupt batch
-    /// any lock may be held.
+    /// The lowest offset among the last records of held locks, if the index has reached `end`. Behind a corrupt batch,
+    /// or in a store whose index was dropped for its size, any lock may be held.
     #[mutation(RemoveHeldLocks => None)]
     pub(crate) fn first_held(&self, end: Offset, now: Instant) -> Option<Offset> {
-        if self.is_unreadable() {
+        if self.is_unreadable() || (self.is_overfull() && self.config.keeps_values) {
             return Some(self.start);
         }
         let held = self.index.leases.held(now).map(|key| self.index.version(key).offset);

@@ -153,13 +153,14 @@ fn a_replica_that_had_too_many_keys_loads_them_again_as_the_leader() {
 
 #[test]
 fn keys_below_the_log_start_are_absent_and_take_no_room() {
-    // An index that is too large for its limit knows no keys, so it appends no tombstone (rule C9).
-    for (limit, end) in [(1_000, 3), (100, 2)] {
+    // A store without an index knows no keys, so it appends no tombstone (rule C9).
+    for (limit, end) in [(1_000, 3), (0, 2)] {
         let mut store = KvStore::new(1);
         store.write("a=1, b=1", "at 0");
         store.configure(config(limit));
         store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
         store.cluster.run(200);
+        store.configure(config(100));
         let page = store.page(Query::key("a".into()));
         assert_eq!(page, Page { end, complete_from: 1, keys: 1, bytes: 98, ..Page::default() });
     }

@@ -69,6 +69,19 @@ pub(super) fn the_record_of_a_held_lock_stays() {
 }
 
 #[test]
+fn a_store_whose_keys_do_not_fit_keeps_its_locks() {
+    let mut store = KvStore::new(1);
+    store.write("a=1, lock=me lease.ms=2000000, b=1", "at 0");
+    store.configure(LogConfig { retention_ms: 1_000, ..config(100) });
+    assert_eq!(store.list(), "TooManyKeys(100)");
+    let call = store.cluster.call(0, PartitionOp::DeleteRecords { before: 2, deadline: Instant::NEVER });
+    assert_eq!(store.outcome(call), "PolicyViolation");
+    store.cluster.run(1_000_000);
+    store.configure(config(4 << 20));
+    assert_eq!(store.list(), "a=1@0 b=1@2 lock=me@1");
+}
+
+#[test]
 pub(super) fn keys_that_a_full_disk_removes_get_their_tombstones_later() {
     let mut store = KvStore::new(1);
     store.write("a=1, b=1", "at 0");
