@@ -111,6 +111,25 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
 }
 
 #[test]
+fn a_recopy_compares_the_ids_also_while_the_registry_is_off() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [source, here] = [("source", "int"), ("here", "string")].map(|(name, kind)| {
+        let broker = Broker::start(&folder.path().join(name), &[&format!("cluster.id={name}")]);
+        let topic = json!({"name": "_schemas", "configs": {"cleanup.policy": "compact"}});
+        assert!(broker.http("POST", "/api/v1/topics", &topic.to_string()).0 < 300);
+        let key = r#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
+        let value = json!({"subject": "t-value", "version": 1, "id": 1, "schema": json!(kind).to_string()});
+        let records = json!({"records": [{"key": key, "value": value.to_string()}]});
+        assert!(broker.http("POST", "/api/v1/topics/_schemas/records", &records.to_string()).0 < 300);
+        broker
+    });
+    let link = json!({"addresses": [source.address.to_string()]});
+    assert!(here.http("PUT", "/api/v1/adoption", &link.to_string()).0 < 300);
+    let (status, refusal) = here.http("POST", "/api/v1/adoption/recopy", r#"{"topic": "_schemas", "confirm": true}"#);
+    assert!(status == 409 && refusal.contains("1 of t-value") && refusal.contains("enable=true"), "{refusal}");
+}
+
+#[test]
 fn a_topic_takes_only_records_with_its_schemas_through_any_broker() {
     let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
     let cluster = Cluster::start(3, &[topic], &["schema.registry.enable=true"]);

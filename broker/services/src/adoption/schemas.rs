@@ -47,7 +47,7 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
 /// Refuses to replace this registry's topic by the source's, if records with its ids would then be decoded wrongly.
 pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Result<(), ServiceError> {
     let is_served = caller.node.directory.image().topic(SCHEMAS).is_some_and(|topic| topic.partition_count() == 1);
-    if !is_served || !caller.has_registry() {
+    if !is_served {
         return Ok(());
     }
     let compare = async {
@@ -61,10 +61,11 @@ pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Resul
         Ok(ids) if ids.is_empty() => return Ok(()),
         Ok(ids) => {
             let some: Vec<String> = ids.iter().take(10).map(|(id, subject)| format!("{id} of {subject}")).collect();
+            let needs = if caller.has_registry() { "" } else { ", which needs schema.registry.enable=true" };
             format!(
                 "the source gives {} of this registry's ids to other schemas, or will, such as {}. Records with them \
                  would be decoded wrongly. Delete these records, and then these versions by `millrace schema delete \
-                 --permanent`",
+                 --permanent`{needs}",
                 ids.len(),
                 some.join(", ")
             )
