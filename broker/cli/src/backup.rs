@@ -13,12 +13,15 @@ use crate::connect::{print, quietly, table};
 use crate::error::CliError;
 use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
 use crate::http::segment;
+use crate::printer::complain;
 use crate::remote::time;
 
 const PATH: &str = "restore-points";
 
 /// The limits of the time between two looks at the points. Each lists a folder of the store.
 const POLLS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(5)];
+/// The wait after which the command says what delays the point.
+const SILENCE: Duration = Duration::from_secs(10);
 
 /// Flags of `millrace backup`.
 #[derive(Debug, Args)]
@@ -138,6 +141,7 @@ fn create_named(
     let RestorePoints { now, points: earlier, .. } = post(&json!(order))?;
     // A point that was there before is from a clock that is ahead.
     order.since = Some(earlier.first().map_or(now, |old| now.max(old.taken_at + 1)));
+    let mut has_told = false;
     loop {
         let pause = (waited / 4).clamp(POLLS[0], POLLS[1]);
         std::thread::sleep(pause);
@@ -147,6 +151,10 @@ fn create_named(
         if let Some(at) = found.points.iter().position(is_new) {
             found.points[..=at].rotate_right(1);
             return Ok(found);
+        }
+        if let Some(cause) = found.problem.as_ref().filter(|_| waited >= SILENCE && !has_told) {
+            complain(&format!("waiting up to {} s for the restore point: {cause}", wait.as_secs()));
+            has_told = true;
         }
         if waited >= wait {
             let cause = found.problem.map(|cause| format!(": {cause}")).unwrap_or_default();
