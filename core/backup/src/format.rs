@@ -54,7 +54,8 @@ pub struct Backup {
     /// Whether this is a point that pins all its objects. Those of 0.1.3 follow later deletions.
     #[serde(default)]
     pub is_pinned: bool,
-    /// The highest generation of a restore into the cluster, or of a topic that an undo has created.
+    /// The highest generation of a restore into the cluster, of a topic that an undo has created, and of a key-value
+    /// store that may take the name of an earlier one.
     #[serde(default)]
     pub generation: u32,
     /// The partitions that are as in an earlier point, or empty.
@@ -225,7 +226,9 @@ impl Backup {
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();
         let recreated = image.membership().deleted_stores.iter().map(|(_, generation)| *generation);
-        let numbered = recreated.fold(image.tiering().generation, u32::max);
+        // A store may be deleted and created again before the next backup.
+        let successors = image.unsorted_topics().filter_map(|topic| image.successor_generation(topic));
+        let numbered = recreated.chain(successors).fold(image.tiering().generation, u32::max);
         let restored = image.topics().filter(|topic| topic.tiering.folder.as_ref().is_some_and(|own| own.is_restored));
         Self {
             cluster_id: image.cluster_id().to_owned(),

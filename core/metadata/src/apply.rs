@@ -18,6 +18,7 @@ use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
 use crate::image::Image;
+use crate::image::stores::is_store;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::tiering::TopicTiering;
@@ -292,6 +293,10 @@ fn set_named(
 
 fn set_topic_config(image: &mut Image, id: TopicId, overrides: &BTreeMap<String, String>) -> Result<(), ApplyError> {
     let mut topic = find(image, id)?;
+    // A later deletion of the topic would not show that it was a store.
+    if !is_store(overrides) {
+        membership::note_deleted_store(image, &topic);
+    }
     topic.settings = TopicSettings::resolve(overrides, &image.layers());
     topic.overrides.clone_from(overrides);
     tiering::follow_overrides(image, &mut topic);

@@ -4,6 +4,7 @@ mod adoption;
 mod check;
 mod owners;
 mod queues;
+pub(crate) mod stores;
 mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -232,3 +232,30 @@ fn a_restored_topic_shows_only_the_keys_that_were_set() {
         assert_eq!((restored.settings.retention_ms, restored.is_tiered()), (-1, before.contains("true")), "{before}");
     }
 }
+
+#[test]
+fn a_backup_covers_the_generation_of_a_store_that_is_created_again_after_it() {
+    use std::collections::BTreeMap;
+
+    use millrace_metadata::{DeleteTopics, TopicRef};
+
+    let mut image = Image::clone(&World::awaiting_finalization().directory.image());
+    apply(&mut image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))])).unwrap();
+    assert_eq!(Backup::of(&image, BTreeMap::new()).generation, 0);
+    let mut ids = TopicIds::new(2);
+    let mut run = |image: &mut Image, command| {
+        let entry = plan(image, &mut ids, command).entry.unwrap();
+        apply(image, &entry).unwrap();
+    };
+    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    let topics = vec![NewTopic { configs, ..NewTopic::with_defaults("store") }];
+    let create = || Command::CreateTopics(CreateTopics { topics: topics.clone(), validate_only: false });
+    run(&mut image, create());
+    for expected in [2, 4] {
+        let saved = Backup::of(&image, BTreeMap::new()).generation;
+        run(&mut image, Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("store".to_owned())] }));
+        run(&mut image, create());
+        assert_eq!((saved, image.topic("store").unwrap().first_generation), (expected, expected));
+    }
+}

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
-use crate::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
 use crate::name::SCHEMAS;
@@ -115,15 +114,10 @@ pub(super) fn note_deleted_schemas(image: &mut Image, deleted: &Topic) {
     }
 }
 
-/// Remembers the deletion of a key-value store, since clients may still hold its tokens (rule C10).
+/// Remembers the end of a key-value store, since clients may still hold its tokens (rule C10).
 #[mutation(RepeatTokensOfDeletedStore)]
 pub(super) fn note_deleted_store(image: &mut Image, deleted: &Topic) {
-    // The resolved settings can differ between brokers, and this result must not.
-    let is_store = CONDITIONAL_APPEND_ENABLE.is_true_in(&deleted.overrides)
-        && deleted.overrides.get(CLEANUP_POLICY.name).is_none_or(|policy| policy.contains("compact"));
-    if is_store && image.membership.supports(Feature::DeletedStores) {
-        // A forced recovery may have used the generation in between.
-        let next = deleted.first_generation.max(image.membership.store_generation(&deleted.name)) + 2;
+    if let Some(next) = image.successor_generation(deleted) {
         let stores = &mut Arc::make_mut(&mut image.membership).deleted_stores;
         stores.retain(|(name, _)| **name != *deleted.name);
         if next <= image.tiering.generation + MAX_STORE_GENERATIONS {

@@ -172,6 +172,19 @@ fn a_store_begins_above_a_deleted_one_of_its_name() {
 }
 
 #[test]
+fn a_store_begins_above_one_that_was_switched_off_before_its_deletion() {
+    let mut cluster = finalized(1, "");
+    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    cluster.create_one(NewTopic { configs, ..topic("s", 1, 1) }).unwrap();
+    let id = cluster.image.topic("s").unwrap().id;
+    let off = crate::Change::SetTopicConfig { id, overrides: [].into() };
+    crate::apply(&mut cluster.image, &crate::Entry::new(vec![off])).unwrap();
+    cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("s".to_owned())] }));
+    assert_eq!(use_store(&mut cluster, "s"), 2);
+}
+
+#[test]
 fn the_tokens_of_a_deleted_store_are_noticed() {
     let rule = (Mutation::RepeatTokensOfDeletedStore, a_store_begins_above_a_deleted_one_of_its_name as fn());
     assert_noticed("the_tokens_of_a_deleted_store_are_noticed", &[rule]);
