@@ -14,7 +14,7 @@ use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord,
 use millrace_replica::MAX_BATCH;
 pub use millrace_replica::redriven::REDRIVE_SEQUENCE;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
-use millrace_types::{Offset, Principal, ScramMechanism, Timestamp, TopicPartition};
+use millrace_types::{Offset, Timestamp, TopicPartition};
 
 /// The beginning of the names of a dead letter's own headers.
 pub const HEADERS: &str = "__dlq.errors.";
@@ -50,38 +50,10 @@ pub struct Envelope {
 /// Begins the signature of a user who is known to be in no group.
 pub(crate) const NO_GROUPS: &str = "Group:;";
 
-/// Whether `principal` may be a token's user whose groups were left out, as they are before feature level 4.
-pub(crate) fn may_lack_groups(image: &Image, principal: &Principal) -> bool {
-    let has_password =
-        ScramMechanism::EVERY.iter().any(|it| image.security().credential(principal.name(), *it).is_some());
-    principal.groups().next().is_none() && !principal.is_anonymous() && !has_password
-}
-
 /// A dead letter gives nobody more than the ACLs give the user who has configured it (queues Q2).
 #[mutation(WriteDeadLettersForAnybody => true)]
 fn may(image: &Image, user: &str, operation: Operation, kind: ResourceType, name: &str) -> bool {
-    let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
-    let mut principal = Principal::user_from_text(principal).unwrap_or_else(Principal::anonymous);
-    if may_lack_groups(image, &principal) {
-        // This gives `Principal::UNKNOWN_GROUPS`, to which the denials of all groups apply.
-        principal = principal.with_groups(&["*".to_owned()]);
-    }
-    image.authorizer().allows(image.security(), &principal, host, operation, kind, name)
-}
-
-/// Whether the brokers may name the queue `group` in `queue.names` of a topic that it reads. That pins the retention,
-/// so the group's owner must be allowed to configure the topic.
-///
-/// The user of the dead letters counts only for the topic with the queue's name. That user may be an administrator,
-/// while the workers choose the other topics.
-#[must_use]
-pub fn may_bind(image: &Image, group: &str, topic: &str) -> bool {
-    let configures = |user: &str| may(image, user, Operation::AlterConfigs, ResourceType::Topic, topic);
-    let owner = image.resource_owner(ResourceType::Group, group);
-    let signer = image.group_configs().get(group).and_then(|own| own.get(DEAD_LETTER_USER.name));
-    !image.authorizer().is_enabled()
-        || matches!(&owner, Some(millrace_pools::Owner::User(user)) if configures(&format!("{user}@")))
-        || (group == topic && signer.is_some_and(|user| configures(user)))
+    image.signer_may(user, operation, kind, name)
 }
 
 /// Whether a dead-letter topic may have `name`. Kafka's default prefix lies outside of each team's names, so with that

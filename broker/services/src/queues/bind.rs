@@ -4,15 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_cluster::calls::coordinator_partition;
-use millrace_metadata::config::{
-    QUEUE_GUARD_ENABLE, QUEUE_NAMES, SHARE_TOPICS, derived, escape_queue_name, protects_jobs,
-};
+use millrace_metadata::config::{QUEUE_NAMES, SHARE_TOPICS, derived, escape_queue_name, protects_jobs};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{
     CONSUMER_OFFSETS, Command, CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange,
     SetConfigs, Topic,
 };
-use millrace_node::dead_letters::may_bind;
 use millrace_types::TopicPartition;
 
 use super::describe::counts;
@@ -107,15 +104,12 @@ pub(crate) async fn run(broker: Caller) {
                 (BTreeSet::from_iter(read.iter().map(|it| it.partition.topic)), broker.node.directory.image());
             let names: BTreeSet<String> =
                 read.iter().filter_map(|topic| image.topic_by_id(*topic)).map(|it| it.name.to_string()).collect();
-            // A topic that was created again has jobs before any worker reads it.
+            // A listed topic has jobs before any worker reads it.
             let listed = image.group_configs().get(id.as_str()).and_then(|own| SHARE_TOPICS.set_in(own));
             let all: BTreeSet<&String> = names.iter().chain(listed.iter().flatten()).collect();
             let topics: Vec<_> = all.into_iter().filter_map(|name| image.topic(name)).collect();
             for topic in topics {
-                let is_exempt = topic.is_mirror()
-                    || image.defaults().is_of_cluster(&topic.name)
-                    || QUEUE_GUARD_ENABLE.set_in(&topic.overrides) == Some(false);
-                if !is_exempt && !is_bound(topic, &id) && image.is_queue(&id) && may_bind(&image, &id, &topic.name) {
+                if !topic.is_mirror() && !is_bound(topic, &id) && image.may_bind(&id, &topic.name, &topic.overrides) {
                     let _a_later_round_repeats_it = edit(&broker, &topic.name, &id, ConfigOperationKind::Append).await;
                 }
             }

@@ -9,9 +9,13 @@ use super::limits::Limits;
 use super::manual::{check_replicas, too_few_brokers};
 use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
-use crate::config::{DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS};
+use crate::config::{
+    DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS, QUEUE_NAMES, SHARE_TOPICS, derived, escape_queue_name,
+    protects_jobs,
+};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{check_topic_name, holds_state, is_reserved};
 use crate::named::{ByCollidingName, ByName};
 use crate::outcome::{CommandResult, CreatedTopic, ItemError, Outcome};
@@ -29,7 +33,8 @@ pub(super) fn plan<'a>(
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
         duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
-    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false, limits };
+    let mut draft =
+        Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false, limits, queues: readers(image) };
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -68,17 +73,30 @@ pub(super) struct Draft<'a> {
     is_copy: bool,
     /// A restore or a link has none, since its topics exist already.
     limits: Option<Limits<'a>>,
+    /// The queues that list each name in `share.topics`. A copy brings its own `queue.names`.
+    queues: BTreeMap<String, Vec<&'a str>>,
+}
+
+fn readers(image: &Image) -> BTreeMap<String, Vec<&str>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    let is_supported = image.membership().supports(Feature::SlowJobs);
+    for (id, own) in image.group_configs().iter().filter(|(_, own)| is_supported && protects_jobs(own)) {
+        for name in SHARE_TOPICS.set_in(own).unwrap_or_default() {
+            all.entry(name).or_default().push(id.as_str());
+        }
+    }
+    all
 }
 
 impl<'a> Draft<'a> {
     /// A draft for topics that are restored or mirrored.
     pub(super) const fn of_copies(image: &'a Image) -> Self {
-        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None }
+        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None, queues: BTreeMap::new() }
     }
 
     pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
         self.check_name(&topic.name)?;
-        let overrides = configs(&topic, self.image)?;
+        let overrides = self.with_queues(&topic.name, configs(&topic, self.image)?);
         let partitions = if topic.assignments.is_empty() {
             self.placed(&topic, self.image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS))?
         } else {
@@ -102,6 +120,19 @@ impl<'a> Draft<'a> {
             self.names.insert(ByCollidingName(Arc::from(record.name.as_str())));
         }
         Ok((record, created))
+    }
+
+    /// Names the queues that await the topic, so that retention spares even its first jobs.
+    fn with_queues(&self, name: &str, overrides: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let queues = self.queues.get(name).into_iter().flatten().filter(|id| self.image.may_bind(id, name, &overrides));
+        let names: Vec<_> = queues.map(|id| escape_queue_name(id)).collect();
+        if names.is_empty() {
+            return overrides;
+        }
+        let mut named = overrides.clone();
+        derived::add(&mut named, QUEUE_NAMES.name, &names.join(","));
+        // Too many queues must not prevent the creation. `queue describe` reports those that a topic lacks.
+        topic_config::check(name, named, self.image).unwrap_or(overrides)
     }
 
     fn check_name(&self, name: &str) -> Result<(), ItemError> {

@@ -114,7 +114,7 @@ impl Context<'_> {
     pub(super) fn stored_principal(&self) -> Option<String> {
         let (image, principal) = (self.deciding_image(), &self.connection.principal);
         if image.membership().supports(Feature::AclGroups) {
-            let is_ambiguous = self.viewer().is_some() && crate::dead_letters::may_lack_groups(image, principal);
+            let is_ambiguous = self.viewer().is_some() && image.may_lack_groups(principal);
             let mark = if is_ambiguous { crate::dead_letters::NO_GROUPS } else { "" };
             return Some(format!("{mark}{}", principal.to_text()));
         }

@@ -151,3 +151,20 @@ fn a_lower_default_of_retention_is_guarded_while_dead_letters_inherit_it() {
         }
     }
 }
+
+#[test]
+fn a_new_topic_names_the_queue_that_lists_it() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    configure(&mut cluster, "g", "share.ordering=key share.topics=jobs,unguarded");
+    for (name, setting, is_named) in [
+        ("jobs", Some(("retention.ms", "1")), true),
+        ("other", None, false),
+        ("unguarded", Some(("queue.guard.enable", "false")), false),
+    ] {
+        let configs = setting.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect();
+        cluster.create_one(NewTopic { configs, ..topic(name, 1, 1) }).unwrap();
+        let created = cluster.image.topic(name).unwrap();
+        assert_eq!(cluster.image.queues_of(created).count(), usize::from(is_named), "{name}");
+        assert!(!crate::config::derived::own(&created.overrides).contains_key("queue.names"));
+    }
+}
