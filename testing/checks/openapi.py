@@ -87,7 +87,7 @@ def security(api: Api) -> None:
     rule = {"principal": "User:alice", "operation": "READ", "resource_type": "TOPIC", "resource_name": "orders"}
     api("post_acls", body=rule)
     api("patch_quotas", body={"entity": {"user": "alice"}, "quotas": {"producer_byte_rate": 1000000}})
-    api.each("get_session get_users get_acls get_quotas delete_session")
+    api.each("get_session get_users get_acls get_acls_warnings get_quotas delete_session")
     administrator = api.login
     for password, status in (("alice-secret", 403), ("wrong", 401)):
         api.login = ("alice", password)
@@ -191,7 +191,7 @@ def groups_and_backups(api: Api) -> None:
     api("post_queues_id_acknowledge", "jobs", body={"receipt": receipt, "outcome": "accept"})
     api("post_queues_id_redrive", "jobs", body={})
     api.each("get_groups get_queues get_transactions")
-    api.each("get_queues_id delete_queues_id", "jobs")
+    api.each("post_queues_id_retry post_queues_id_purge get_queues_id delete_queues_id", "jobs")
     api("post_restore_points", body={"name": "first"})
     until("the point", lambda: any(it.get("name") == "first" for it in api("get_restore_points")["points"]))
     api("get_restore_points_id", "first")
