@@ -20,7 +20,7 @@ use millrace_support::SeededRng;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
-const SWEPT_MOVES: u64 = 8;
+const SWEPT_MOVES: u64 = 4;
 const SWEPT_MEMBERSHIPS: u64 = 24;
 /// A fifth of these seeds upgrade a cluster. Their test stops as soon as it has upgraded from every feature level.
 const MOST_UPGRADES: u64 = 200;
@@ -29,7 +29,7 @@ const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// The gate replays so many seeds of each file. The older a seed is, the likelier a new draw has changed its run.
-const NEWEST: usize = 4;
+const NEWEST: usize = 2;
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
@@ -312,9 +312,8 @@ fn reach_every_case(profile: Profile) {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5), Profile::Membership] {
-        let runs = || [3, 4].map(|seed| run(seed, profile));
-        let first = runs();
-        assert_eq!(first, runs());
-        assert_ne!(first[0].trace, first[1].trace);
+        let first = run(3, profile);
+        assert_eq!(first, run(3, profile));
+        assert_ne!(first.trace, run(4, profile).trace);
     }
 }

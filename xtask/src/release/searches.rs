@@ -48,8 +48,13 @@ const MUTATION_TESTS: &[&str] =
 const NOT_RUN: &[&str] =
     &["print_trace", "child_", "a_thread_panics", "seeds_notice_their_mutations", "broken_rules_of_restores"];
 /// The ignored tests that take their seeds from `MILLRACE_SEEDS`, and the number that a release needs.
-const SEEDED: &[(&str, u64)] =
-    &[("many_peer_seeds", 10_000), ("many_seeds", 10_000), ("many_faults", 2_000), ("much_corruption", 2_000)];
+const SEEDED: &[(&str, u64)] = &[
+    ("many_peer_seeds", 10_000),
+    ("many_seeds", 10_000),
+    ("many_metadata_seeds", 2_000),
+    ("many_faults", 2_000),
+    ("much_corruption", 2_000),
+];
 /// The tests of this file need root, so the gate may have skipped them.
 const FILESYSTEMS: &str = "storage/tests/storage/filesystems.rs";
 

@@ -1,14 +1,17 @@
 //! Runs with random faults, each determined by its seed.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use millrace_support::skip;
 
 use crate::plan::{Plan, Profile};
 use crate::world::{Violated, World};
 
-/// Number of seeds in a default run.
-const SEEDS: u64 = 400;
+/// The seeds of the gate. `cargo xtask search` runs further ones.
+const SEEDS: u64 = 100;
+/// The seeds of the long test, unless `MILLRACE_SEEDS` names others.
+const MORE_SEEDS: Range<u64> = SEEDS..2_000;
 
 pub(crate) fn run(seed: u64, profile: Option<Profile>) -> World {
     let mut world = World::new(Plan::draw(seed, profile));
@@ -26,8 +29,8 @@ pub(crate) fn trace(seed: u64, profile: Option<Profile>) -> String {
     format!("{:#?}\n{}\npanicked: {}", world.plan, world.trace[from..].join("\n"), result.is_err())
 }
 
-fn range() -> std::ops::Range<u64> {
-    let Some(text) = crate::setting("MILLRACE_SEEDS") else { return 0..SEEDS };
+fn range(default: Range<u64>) -> Range<u64> {
+    let Some(text) = crate::setting("MILLRACE_SEEDS") else { return default };
     match text.split_once("..") {
         Some((low, high)) => low.parse().unwrap()..high.parse().unwrap(),
         None => text.parse().map(|seed| seed..seed + 1).unwrap(),
@@ -43,20 +46,30 @@ fn outcome(seed: u64) -> (u64, Option<Violated>) {
 
 #[test]
 fn seeds_keep_every_invariant() {
+    sweep(&range(0..SEEDS));
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn many_metadata_seeds() {
+    sweep(&range(MORE_SEEDS));
+}
+
+fn sweep(seeds: &Range<u64>) {
     let mut steps = 0;
     let mut failed = Vec::new();
-    for seed in range() {
+    for seed in seeds.clone() {
         let (taken, violation) = outcome(seed);
         steps += taken;
         failed.extend(violation.map(|violation| (seed, violation)));
     }
-    println!("{} seeds, {steps} steps", range().count());
+    println!("{} seeds, {steps} steps", seeds.end - seeds.start);
     if let Some((seed, violation)) = failed.first() {
         let all: Vec<String> = failed.iter().map(|(seed, v)| format!("{seed} {}: {}", v.invariant, v.text)).collect();
         panic!(
             "{} of {} seeds fail\n{}\n{}\nMILLRACE_SEEDS={seed} cargo test -p millrace-metadata --test cluster seeds\n{violation:?}",
             failed.len(),
-            range().count(),
+            seeds.end - seeds.start,
             trace(*seed, None),
             all.join("\n"),
         );
@@ -101,6 +114,6 @@ fn print_trace() {
     let wanted = crate::setting("MILLRACE_MUTATION");
     let all = millrace_metadata::mutation::Mutation::LOG;
     let mutation = wanted.map(|name| *all.iter().find(|one| format!("{one:?}") == name).expect("a mutation"));
-    let text = millrace_metadata::mutation::with_broken(mutation, || trace(range().start, Some(profile)));
+    let text = millrace_metadata::mutation::with_broken(mutation, || trace(range(0..SEEDS).start, Some(profile)));
     panic!("{text}");
 }
