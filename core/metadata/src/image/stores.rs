@@ -21,6 +21,6 @@ impl Image {
         let membership = self.membership();
         // A forced recovery may have used the generation in between.
         (is_store(&topic.overrides) && membership.supports(Feature::DeletedStores))
-            .then(|| topic.first_generation.max(membership.store_generation(&topic.name)) + 2)
+            .then(|| (topic.first_generation + 2).max(membership.store_generation(&topic.name)))
     }
 }

@@ -177,9 +177,12 @@ fn a_store_begins_above_one_that_was_switched_off_before_its_deletion() {
     let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
     let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
     cluster.create_one(NewTopic { configs, ..topic("s", 1, 1) }).unwrap();
-    let id = cluster.image.topic("s").unwrap().id;
-    let off = crate::Change::SetTopicConfig { id, overrides: [].into() };
-    crate::apply(&mut cluster.image, &crate::Entry::new(vec![off])).unwrap();
+    let store = std::sync::Arc::clone(cluster.image.topic("s").unwrap());
+    // Switching it on and off again uses no further generations.
+    for overrides in [[].into(), store.overrides.clone(), [].into()] {
+        let change = crate::Change::SetTopicConfig { id: store.id, overrides };
+        crate::apply(&mut cluster.image, &crate::Entry::new(vec![change])).unwrap();
+    }
     cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("s".to_owned())] }));
     assert_eq!(use_store(&mut cluster, "s"), 2);
 }
