@@ -126,7 +126,7 @@ fn a_recopy_compares_the_ids_also_while_the_registry_is_off() {
     let link = json!({"addresses": [source.address.to_string()]});
     assert!(here.http("PUT", "/api/v1/adoption", &link.to_string()).0 < 300);
     let (status, refusal) = here.http("POST", "/api/v1/adoption/recopy", r#"{"topic": "_schemas", "confirm": true}"#);
-    assert!(status == 409 && refusal.contains("1 of t-value") && refusal.contains("enable=true"), "{refusal}");
+    assert!(status == 409 && refusal.contains("1 of t-value") && refusal.contains("topic delete"), "{refusal}");
 }
 
 #[test]

@@ -46,26 +46,31 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
 
 /// Refuses to replace this registry's topic by the source's, if records with its ids would then be decoded wrongly.
 pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Result<(), ServiceError> {
-    let is_served = caller.node.directory.image().topic(SCHEMAS).is_some_and(|topic| topic.partition_count() == 1);
-    if !is_served {
-        return Ok(());
-    }
+    let image = caller.node.directory.image();
+    let Some(topic) = image.topic(SCHEMAS).filter(|topic| topic.partition_count() == 1) else { return Ok(()) };
+    let remedy = if caller.has_registry() && !topic.is_mirror() {
+        "these versions by `millrace schema delete --permanent`"
+    } else {
+        "this cluster's topic by `millrace topic delete _schemas`"
+    };
     let compare = async {
         let _alone = caller.state::<SurveyGuard>().0.lock().await;
         let ours = load(caller, &CallerClient::new(&caller.as_broker()), &mut |_| {}).await?.view();
-        let theirs = load(caller, source, &mut |_| {}).await?.view();
-        caller.host.work(Pool::Parser, move || ours.ids_contested_by(&theirs)).await.map_err(|error| error.to_string())
+        let theirs = load(caller, source, &mut |_| {}).await;
+        // A registry without ids needs no comparison, so the source's may then be unreadable.
+        let (cause, theirs) = (theirs.as_ref().err().cloned(), theirs.unwrap_or_default().view());
+        let ids = caller.host.work(Pool::Parser, move || ours.ids_contested_by(&theirs)).await;
+        let ids = ids.map_err(|error| error.to_string())?;
+        cause.filter(|_| !ids.is_empty()).map_or(Ok(ids), Err)
     };
     let text = match caller.host.within(TIME_LIMIT, compare).await.unwrap_or_else(|| Err("that takes too long".into()))
     {
         Ok(ids) if ids.is_empty() => return Ok(()),
         Ok(ids) => {
             let some: Vec<String> = ids.iter().take(10).map(|(id, subject)| format!("{id} of {subject}")).collect();
-            let needs = if caller.has_registry() { "" } else { ", which needs schema.registry.enable=true" };
             format!(
                 "the source gives {} of this registry's ids to other schemas, or will, such as {}. Records with them \
-                 would be decoded wrongly. Delete these records, and then these versions by `millrace schema delete \
-                 --permanent`{needs}",
+                 would be decoded wrongly. Delete these records, and then {remedy}",
                 ids.len(),
                 some.join(", ")
             )
