@@ -51,6 +51,7 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
         let topic = image.topic(&name).filter(|topic| topic.settings.delete);
         let has_jobs =
             topic.is_some_and(|topic| !stakes::of_deletion(&image, topic, Place::Topic(topic.id)).is_empty());
+        let has_locks = topic.is_some_and(|topic| topic.settings.conditional_bytes.is_some_and(|bytes| bytes > 0));
         let mut done = Vec::new();
         for (leader, partitions) in plan(&caller, &name, &trim).await? {
             let topic = DeleteRecordsTopic::default().with_name(topic_name(&name)).with_partitions(partitions);
@@ -63,6 +64,10 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
                     (ErrorCode::PolicyViolation, None) if has_jobs => {
                         "the records include unfinished or dead jobs of a queue; to force their deletion, first set \
                          queue.guard.enable=false for the topic"
+                    }
+                    (ErrorCode::PolicyViolation, None) if has_locks => {
+                        "the records may include that of a held lock, as any may if the keys exceed their memory \
+                         limit; to give up the locks, first set conditional.append.max.bytes=0 for the topic"
                     }
                     (ErrorCode::PolicyViolation, None) => {
                         "the leader refuses, although this broker's metadata allow the deletion, so try again"

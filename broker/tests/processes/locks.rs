@@ -185,6 +185,15 @@ fn the_command_ends_with_its_watchdog_its_lock_or_its_holder() {
 }
 
 #[test]
+fn a_refused_deletion_of_records_names_the_held_lock() {
+    let (_directory, _broker, shell) = start();
+    shell.run("kv create store", 0);
+    shell.run("topic alter store --config cleanup.policy=compact,delete", 0);
+    shell.run("lock job --topic store --acquire --ttl 1h", 0);
+    assert!(shell.run("topic delete-records store --partition 0 --before 1", 5).contains("held lock"));
+}
+
+#[test]
 fn the_command_is_killed_at_once_if_its_store_was_replaced() {
     let (_directory, _broker, shell) = start();
     let mut holder = shell.hold(2 * TTL, STUBBORN);
