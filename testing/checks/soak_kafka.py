@@ -140,7 +140,9 @@ class Transactions(Workload):
         self.outcomes: list[str] = []
         self.copied = self.hidden = 0
         self.batch: list[Message] = []
-        self.output = self.producer({"transactional.id": "billing", "transaction.timeout.ms": TIMEOUT * 1000})
+        # librdkafka waits for a group's dead coordinator until one of its connections changes (its issue 5511).
+        idle = {"connections.max.idle.ms": 10_000}
+        self.output = self.producer({"transactional.id": "billing", "transaction.timeout.ms": TIMEOUT * 1000, **idle})
         self.output.init_transactions(TIMEOUT)
         self.input = self.stack.enter_context(consumer(self.user, "billing"))
         # After a rebalance the consumer returns to the committed offsets, so it gets these records again.
