@@ -134,7 +134,8 @@ class Greed(Workload):
         self.throttles += event.throttle_time > 0
 
     def _step(self) -> None:
-        error = send(self.flood, "hog.flood", os.urandom(2000), "one").error()
+        # A leader of the last release waits for a slow follower, so even one write a second must exceed the quota.
+        error = send(self.flood, "hog.flood", os.urandom(8000), "one").error()
         assert not error, error
 
     def progress(self) -> dict[str, int]:
