@@ -15,6 +15,8 @@ from tiered import metric
 # Each kind is also the word by which the cluster's health must name it.
 KINDS = ("disk", "link", "clock")
 FLUSH_MS, LOSS_PERCENT = 200, 15
+# A job of a slow disk can have several flushes, and S3 refuses the requests of a machine with a wrong clock.
+RIGHT_ERRORS = {"disk": "the disk hangs", "clock": "RequestTimeTooSkewed"}
 # This is beyond the default retention of records and offsets, and the store refuses such a clock.
 AHEAD_SECONDS = 8 * 86_400
 
@@ -29,7 +31,7 @@ class Faults:
             broker.wrapper = ["env", f"LD_PRELOAD={library}", f"FAULTS={broker.log.with_name('fault')}"]
         # The higher id of each pair accepts the connections, so only this broker has all its links on its own port.
         self.listening = cluster.brokers[-1]
-        # The errors that a broker has rightly logged about its slow disk, on which a job has several flushes.
+        # The errors of `RIGHT_ERRORS` that a broker has logged during its fault.
         self.expected: set[str] = set()
 
     @contextmanager
@@ -51,8 +53,12 @@ class Faults:
             until(f"the broker to notice its bad {kind}", noticed, 30)
             set_fault(prefix, name, 0)
             until(f"the broker to recover from its bad {kind}", lambda: not noticed())
-            if kind == "disk":
-                self.expected |= {it for it in broker.log.read_text()[logged:].splitlines() if "the disk hangs" in it}
+            self.expected |= {it for it in broker.log.read_text()[logged:].splitlines() if RIGHT_ERRORS[kind] in it}
+
+    def explains(self, line: str) -> bool:
+        """Whether a line of a broker's log is an expected error, or counts the repetitions of one."""
+        repeated = re.search("repeated: (.*) count=", line)
+        return line in self.expected or (repeated is not None and any(repeated[1] in it for it in self.expected))
 
     def is_drained(self, kind: str, broker: Broker) -> bool:
         """Whether another broker names this one with its fault, and others lead all partitions of the workloads."""
