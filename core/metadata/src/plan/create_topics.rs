@@ -1,5 +1,6 @@
 //! `CreateTopics`: checks names, placement and configuration of new topics.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -33,8 +34,7 @@ pub(super) fn plan<'a>(
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
         duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
-    let mut draft =
-        Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false, limits, queues: readers(image) };
+    let mut draft = Draft { is_copy: false, limits, ..Draft::of_copies(image) };
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -73,8 +73,8 @@ pub(super) struct Draft<'a> {
     is_copy: bool,
     /// A restore or a link has none, since its topics exist already.
     limits: Option<Limits<'a>>,
-    /// The queues that list each name in `share.topics`. A copy brings its own `queue.names`.
-    queues: BTreeMap<String, Vec<&'a str>>,
+    /// The queues that list each name in `share.topics`.
+    queues: OnceCell<BTreeMap<String, Vec<&'a str>>>,
 }
 
 fn readers(image: &Image) -> BTreeMap<String, Vec<&str>> {
@@ -91,7 +91,7 @@ fn readers(image: &Image) -> BTreeMap<String, Vec<&str>> {
 impl<'a> Draft<'a> {
     /// A draft for topics that are restored or mirrored.
     pub(super) const fn of_copies(image: &'a Image) -> Self {
-        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None, queues: BTreeMap::new() }
+        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None, queues: OnceCell::new() }
     }
 
     pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
@@ -124,7 +124,9 @@ impl<'a> Draft<'a> {
 
     /// Names the queues that await the topic, so that retention spares even its first jobs.
     fn with_queues(&self, name: &str, overrides: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let queues = self.queues.get(name).into_iter().flatten().filter(|id| self.image.may_bind(id, name, &overrides));
+        // A copy brings its own `queue.names`.
+        let all = self.queues.get_or_init(|| if self.is_copy { BTreeMap::new() } else { readers(self.image) });
+        let queues = all.get(name).into_iter().flatten().filter(|id| self.image.may_bind(id, name, &overrides));
         let names: Vec<_> = queues.map(|id| escape_queue_name(id)).collect();
         if names.is_empty() {
             return overrides;

@@ -148,13 +148,17 @@ fn each_new_topic_of_the_registry_begins_in_a_later_generation() {
 
 /// Creates and deletes a store, with a restart from a snapshot. Returns its first generation.
 fn use_store(cluster: &mut Cluster, name: &str) -> u32 {
-    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
-    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
-    cluster.create_one(NewTopic { configs, ..topic(name, 1, 1) }).unwrap();
+    create_store(cluster, name);
     let generation = cluster.image.topic(name).unwrap().first_generation;
     cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.to_owned())] }));
     cluster.image = start(cluster, 1, "");
     generation
+}
+
+fn create_store(cluster: &mut Cluster, name: &str) {
+    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    cluster.create_one(NewTopic { configs, ..topic(name, 1, 1) }).unwrap();
 }
 
 #[test]
@@ -174,9 +178,7 @@ fn a_store_begins_above_a_deleted_one_of_its_name() {
 #[test]
 fn a_store_begins_above_one_that_was_switched_off_before_its_deletion() {
     let mut cluster = finalized(1, "");
-    let configs = [("conditional.append.enable", "true"), ("cleanup.policy", "compact")];
-    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
-    cluster.create_one(NewTopic { configs, ..topic("s", 1, 1) }).unwrap();
+    create_store(&mut cluster, "s");
     let store = std::sync::Arc::clone(cluster.image.topic("s").unwrap());
     // Switching it on and off again uses no further generations.
     for overrides in [[].into(), store.overrides.clone(), [].into()] {
