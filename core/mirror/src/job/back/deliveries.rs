@@ -52,24 +52,25 @@ pub(super) async fn carry(
     }
     let there = theirs.groups(topics).await?;
     for &cut @ Cut { partition, .. } in cuts {
-        let mut read = None;
+        let mut unfinished = Vec::new();
         for group in &shares {
             let Some(own) = state(group, partition).filter(|own| !own.is_plain()) else { continue };
             let id = group.id.as_str();
-            let lack = |cause: &str| [format!("{id} has only its start offset in {partition}, since {cause}")];
-            let Some(old) = there.iter().find(|other| other.id == id).and_then(|other| state(other, partition)) else {
-                checks.add(Condition::Deliveries, lack("the source takes no more"));
-                continue;
-            };
-            if cut.carried > 0 && own.awaits(cut.first_carried..cut.offset) {
-                checks.add(Condition::Deliveries, lack("jobs of a carried transaction may be unfinished"));
-                continue;
+            match there.iter().find(|other| other.id == id).and_then(|other| state(other, partition)) {
+                None => lack(checks, id, partition, "the source takes no more"),
+                Some(_) if cut.carried > 0 && own.awaits(cut.first_carried..cut.offset) => {
+                    lack(checks, id, partition, "jobs of a carried transaction may be unfinished");
+                }
+                Some(old) => unfinished.push((id, own, old)),
             }
-            if read.is_none() {
-                read = Some(translation(sides, cut).await?);
-            }
-            let Some(Some(Translation { steps, inserted })) = &read else {
-                checks.add(Condition::Deliveries, lack("the clusters have other records above the cut"));
+        }
+        if unfinished.is_empty() {
+            continue;
+        }
+        let read = translation(sides, cut).await?;
+        for (id, own, old) in unfinished {
+            let Some(Translation { steps, inserted }) = &read else {
+                lack(checks, id, partition, "the clusters have other records above the cut");
                 continue;
             };
             let new = own.moved(|offset| at_source(steps, offset)).with_finished(cut.offset, *inserted);
@@ -87,6 +88,10 @@ pub(super) async fn carry(
         }
     }
     Ok(())
+}
+
+fn lack(checks: &mut CheckResults<'_>, group: &str, partition: Partition<'_>, cause: &str) {
+    checks.add(Condition::Deliveries, [format!("{group} has only its start offset in {partition}, since {cause}")]);
 }
 
 /// How the offsets of one partition above its cut differ at the source, which lacks our markers and aborted records.
