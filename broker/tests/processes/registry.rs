@@ -110,15 +110,15 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
     assert_eq!(register("\"long\""), (200, json!({"id": 2, "version": 2})));
 }
 
-#[test]
-fn a_recopy_compares_the_ids_also_while_the_registry_is_off() {
+/// Returns the refusal of a recopy between two brokers without a registry, which give `id` to different schemas.
+fn refused_recopy(id: i32, partitions_at_source: i32) -> String {
     let folder = tempfile::tempdir().expect("a folder");
-    let [source, here] = [("source", "int"), ("here", "string")].map(|(name, kind)| {
+    let [source, here] = [("source", "int", partitions_at_source), ("here", "string", 1)].map(|(name, kind, count)| {
         let broker = Broker::start(&folder.path().join(name), &[&format!("cluster.id={name}")]);
-        let topic = json!({"name": "_schemas", "configs": {"cleanup.policy": "compact"}});
+        let topic = json!({"name": "_schemas", "partitions": count, "configs": {"cleanup.policy": "compact"}});
         assert!(broker.http("POST", "/api/v1/topics", &topic.to_string()).0 < 300);
         let key = r#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
-        let value = json!({"subject": "t-value", "version": 1, "id": 1, "schema": json!(kind).to_string()});
+        let value = json!({"subject": "t-value", "version": 1, "id": id, "schema": json!(kind).to_string()});
         let records = json!({"records": [{"key": key, "value": value.to_string()}]});
         assert!(broker.http("POST", "/api/v1/topics/_schemas/records", &records.to_string()).0 < 300);
         broker
@@ -126,7 +126,20 @@ fn a_recopy_compares_the_ids_also_while_the_registry_is_off() {
     let link = json!({"addresses": [source.address.to_string()]});
     assert!(here.http("PUT", "/api/v1/adoption", &link.to_string()).0 < 300);
     let (status, refusal) = here.http("POST", "/api/v1/adoption/recopy", r#"{"topic": "_schemas", "confirm": true}"#);
-    assert!(status == 409 && refusal.contains("1 of t-value") && refusal.contains("topic delete"), "{refusal}");
+    assert_eq!(status, 409, "{refusal}");
+    refusal
+}
+
+#[test]
+fn a_recopy_compares_the_ids_also_while_the_registry_is_off() {
+    let refusal = refused_recopy(1, 1);
+    assert!(refusal.contains("1 of t-value") && refusal.contains("topic delete"), "{refusal}");
+}
+
+#[test]
+fn even_the_id_0_refuses_a_recopy_from_a_source_that_cannot_be_compared() {
+    let refusal = refused_recopy(0, 2);
+    assert!(refusal.contains("cannot be compared"), "{refusal}");
 }
 
 #[test]

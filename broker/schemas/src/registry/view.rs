@@ -154,6 +154,14 @@ impl View {
         self.catalog.arrivals.values().filter(is_contested).filter_map(named).collect()
     }
 
+    /// Whether any version has an id, be it a deleted version.
+    #[must_use]
+    pub fn has_ids(&self) -> bool {
+        let has_version =
+            |own: &Arc<StoredSchema>| self.catalog.version_keys(&own.key, DeletedFilter::With).next().is_some();
+        self.catalog.arrivals.values().any(has_version)
+    }
+
     /// Plans the leap of the ids that must precede any change by the leader of `epoch`, if one is due.
     ///
     /// A restore or a forced recovery skips many epochs, and may have lost the newest schemas while records with their

@@ -56,12 +56,12 @@ pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Resul
     let compare = async {
         let _alone = caller.state::<SurveyGuard>().0.lock().await;
         let ours = load(caller, &CallerClient::new(&caller.as_broker()), &mut |_| {}).await?.view();
-        let theirs = load(caller, source, &mut |_| {}).await;
         // A registry without ids needs no comparison, so the source's may then be unreadable.
-        let (cause, theirs) = (theirs.as_ref().err().cloned(), theirs.unwrap_or_default().view());
-        let ids = caller.host.work(Pool::Parser, move || ours.ids_contested_by(&theirs)).await;
-        let ids = ids.map_err(|error| error.to_string())?;
-        cause.filter(|_| !ids.is_empty()).map_or(Ok(ids), Err)
+        if !ours.has_ids() {
+            return Ok(Vec::new());
+        }
+        let theirs = load(caller, source, &mut |_| {}).await?.view();
+        caller.host.work(Pool::Parser, move || ours.ids_contested_by(&theirs)).await.map_err(|error| error.to_string())
     };
     let text = match caller.host.within(TIME_LIMIT, compare).await.unwrap_or_else(|| Err("that takes too long".into()))
     {
