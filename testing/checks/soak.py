@@ -361,7 +361,7 @@ class Soak:
         anonymous.login = None
         for broker in self.cluster.brokers:
             lines = [line for line in broker.log.read_text().splitlines() if " ERROR " in line or "panicked" in line]
-            lines = [line for line in lines if not self.faults.explains(line)]
+            lines = [line for line in lines if not self.faults.explains(broker, line)]
             assert not lines, f"{len(lines)} errors in {broker.log.parent.name}: {lines[:5]}"
             answers = [
                 one.http("GET", "/api/v1/cluster/status", broker=broker) for one in (anonymous, self.user, self.cluster)

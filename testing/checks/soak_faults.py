@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from typing import NamedTuple
 
 from brokers import Broker, Cluster, until
 from degraded_site import drop, preload, set_fault
@@ -17,8 +19,27 @@ KINDS = ("disk", "link", "clock")
 FLUSH_MS, LOSS_PERCENT = 200, 15
 # A job of a slow disk can have several flushes, and S3 refuses the requests of a machine with a wrong clock.
 RIGHT_ERRORS = {"disk": "the disk hangs", "clock": "RequestTimeTooSkewed"}
+# A broker writes the counts of its repeated lines every 5 s.
+COUNT_DELAY = timedelta(seconds=10)
 # This is beyond the default retention of records and offsets, and the store refuses such a clock.
 AHEAD_SECONDS = 8 * 86_400
+
+
+class Window(NamedTuple):
+    """The lines that a broker has logged during a fault."""
+
+    broker: Broker
+    kind: str
+    lines: set[str]
+    end: datetime
+
+    def explains(self, line: str) -> bool:
+        """Whether a line is an expected error of this fault, or counts the repetitions of one."""
+        right = {it for it in self.lines if RIGHT_ERRORS[self.kind] in it}
+        repeated = re.search("repeated: (.*) count=", line)
+        if repeated is None or not any(repeated[1] in it for it in right):
+            return line in right
+        return line in self.lines or self.end <= datetime.fromisoformat(line.split()[0]) <= self.end + COUNT_DELAY
 
 
 class Faults:
@@ -31,8 +52,7 @@ class Faults:
             broker.wrapper = ["env", f"LD_PRELOAD={library}", f"FAULTS={broker.log.with_name('fault')}"]
         # The higher id of each pair accepts the connections, so only this broker has all its links on its own port.
         self.listening = cluster.brokers[-1]
-        # The errors of `RIGHT_ERRORS` that a broker has logged during its fault.
-        self.expected: set[str] = set()
+        self.windows: list[Window] = []
 
     @contextmanager
     def applied(self, kind: str, broker: Broker) -> Iterator[None]:
@@ -53,12 +73,12 @@ class Faults:
             until(f"the broker to notice its bad {kind}", noticed, 30)
             set_fault(prefix, name, 0)
             until(f"the broker to recover from its bad {kind}", lambda: not noticed())
-            self.expected |= {it for it in broker.log.read_text()[logged:].splitlines() if RIGHT_ERRORS[kind] in it}
+            end = datetime.now(UTC)
+            self.windows.append(Window(broker, kind, set(broker.log.read_text()[logged:].splitlines()), end))
 
-    def explains(self, line: str) -> bool:
-        """Whether a line of a broker's log is an expected error, or counts the repetitions of one."""
-        repeated = re.search("repeated: (.*) count=", line)
-        return line in self.expected or (repeated is not None and any(repeated[1] in it for it in self.expected))
+    def explains(self, broker: Broker, line: str) -> bool:
+        """Whether a fault of the broker explains a line of its log."""
+        return any(window.explains(line) for window in self.windows if window.broker is broker)
 
     def is_drained(self, kind: str, broker: Broker) -> bool:
         """Whether another broker names this one with its fault, and others lead all partitions of the workloads."""
