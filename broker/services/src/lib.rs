@@ -24,7 +24,7 @@ pub mod console_sessions;
 mod degraded;
 pub mod error;
 pub mod explain;
-mod full_queues;
+mod full_topics;
 pub mod groups;
 pub mod history;
 pub mod host;

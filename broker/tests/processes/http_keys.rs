@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::admin_login::{Answer, Http, root, settings};
 use crate::common::cluster::{Cluster, SharedTopic};
-use crate::common::{Broker, text, until};
+use crate::common::{Broker, shell, text, until};
 use crate::records::{Tail, column};
 
 const ENABLED: (&str, &str) = ("conditional.append.enable", "true");
@@ -126,6 +126,23 @@ fn values_do_not_pass_a_peer_port_that_accepts_unauthenticated_clients() {
     for line in ["GET s/keys/a", "PUT s/keys/a 2"] {
         assert_eq!(ask(&roots[1], line, 403).body["error"], "PEER_NOT_AUTHENTICATED");
     }
+}
+
+#[test]
+fn a_store_with_too_many_keys_is_not_healthy_but_holds_up_no_restart() {
+    let (_folder, broker, shell) = shell::start();
+    let http = Http::to(&broker);
+    assert_eq!(broker.connect().create_topic("s", 1, STORE.configs), 0);
+    ask(&http, &format!("PUT s/keys/{} 1", "k".repeat(2_000)), 200);
+    let health = || http.get("cluster/health").body;
+    shell.run("topic alter s --config conditional.append.max.bytes=1000", 0);
+    let cause = until("a cause", || health()["causes"].get(0).cloned());
+    assert_eq!(json!([cause["kind"], cause["status"], cause["topics"]]), json!(["too-many-keys", "degraded", ["s"]]));
+    let explanation = ask(&http, "GET s/explain", 200).body["partitions"][0].clone();
+    assert!(explanation["health"] == "unwritable" && explanation.to_string().contains("max.bytes"), "{explanation}");
+    shell.run("cluster wait", 0);
+    shell.run("topic alter s --delete-config conditional.append.max.bytes", 0);
+    until("health", || (health()["status"] == "healthy").then_some(()));
 }
 
 #[test]

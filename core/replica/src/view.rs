@@ -79,6 +79,7 @@ pub struct PartitionView {
     /// See [`Self::removals`].
     removals: AtomicU64,
     key_bytes: AtomicU64,
+    too_many_keys: AtomicBool,
     load_refused: AtomicBool,
     /// See [`Self::cut`]; -1 for none.
     cut: AtomicI64,
@@ -118,6 +119,7 @@ impl PartitionView {
             compacts: AtomicBool::new(false),
             removals: AtomicU64::new(0),
             key_bytes: AtomicU64::new(0),
+            too_many_keys: AtomicBool::new(false),
             load_refused: AtomicBool::new(false),
             cut: AtomicI64::new(-1),
             has_cut: AtomicBool::new(false),
@@ -265,7 +267,15 @@ impl PartitionView {
         self.key_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_key_bytes(&self, bytes: u64) {
+    /// Whether this replica leads, and has dropped its key index because the keys exceed the topic's limit.
+    #[must_use]
+    pub fn has_too_many_keys(&self) -> bool {
+        self.too_many_keys.load(Ordering::Relaxed) && self.leader_epoch().is_some()
+    }
+
+    /// Publishes the results of [`Self::key_bytes`] and [`Self::has_too_many_keys`].
+    pub(crate) fn set_keys(&self, bytes: u64, has_too_many: bool) {
+        set_flag(&self.too_many_keys, has_too_many);
         if self.key_bytes.load(Ordering::Relaxed) != bytes {
             self.key_bytes.store(bytes, Ordering::Relaxed);
         }

@@ -18,6 +18,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// The seconds for one question. The next one may reach another broker.
 const ATTEMPT_SECONDS: u64 = 5;
 
+/// The causes of ill health that one user can keep up. They must not hold up a rolling restart.
+const USERS_CAUSES: [&str; 3] = ["pool-full", "queue-full", "too-many-keys"];
+
 /// A broker, or `None` for each one.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StopTarget(pub(super) Option<i32>);
@@ -101,8 +104,7 @@ pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<St
         }
         None => once.get::<Verdict>("cluster/health").await.map(|verdict| {
             let document = json!(verdict);
-            // One user can keep a pool full, and must not hold up a rolling restart.
-            let is_obstacle = |cause: &Cause| cause.status > worst && cause.kind != "pool-full";
+            let is_obstacle = |cause: &Cause| cause.status > worst && !USERS_CAUSES.contains(&cause.kind.as_str());
             let (obstacles, warnings) = verdict.causes.into_iter().partition(is_obstacle);
             (document, obstacles, warnings)
         }),

@@ -55,6 +55,12 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
         findings.say(text);
         findings.wait(Health::Unwritable, "the workers of a full queue (queue.max.bytes)");
     }
+    if findings.partition.reports.get(&leader).is_some_and(|report| report.has_too_many_keys) {
+        findings.say(format!("Broker {leader} refuses all writes, since the keys exceed the topic's limit."));
+        let name = &findings.topic.name;
+        findings.advise(format!("Raise it: `millrace topic alter {name} --config conditional.append.max.bytes=SIZE`."));
+        findings.wait(Health::Unwritable, "more memory for its keys (conditional.append.max.bytes)");
+    }
     if let Some(awaited) = findings.name_faults(leader) {
         let has = |fault| findings.partition.reports.get(&leader).is_some_and(|report| report.faults.contains(&fault));
         let health = match (has(DiskFault::Full) || has(DiskFault::Failed), has(DiskFault::Corrupt)) {

@@ -54,7 +54,7 @@ pub struct Cause {
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
     /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing`,
-    /// `no-witness`, `queue-full` or `pool-full`.
+    /// `no-witness`, `queue-full`, `too-many-keys` or `pool-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,

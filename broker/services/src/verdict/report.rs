@@ -249,7 +249,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
         to_json(&Report {
             slow_flush: u64::try_from(flush_time.as_millis()).ok().filter(|ms| *ms >= 1_000),
             not_ready: caller.host.why_not_ready(),
-            concerns: [caller.host.concerns(), crate::full_queues::concerns(&caller.node.directory)].concat(),
+            concerns: [caller.host.concerns(), crate::full_topics::concerns(&caller.node.directory)].concat(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
             ..Report::of(&caller.node, now, Alarms::of(&caller))
         })

@@ -29,6 +29,7 @@ fn a_backlog_is_kept_and_stops_producers_until_it_is_finished() {
     });
     assert!(!send(1));
     until("the health", || broker.http("GET", "/api/v1/cluster/health", "").1.contains("queue-full").then_some(()));
+    shell.run("cluster wait", 0);
     assert_eq!(kept(), 2);
 
     shell.run("queue alter jobs --set share.guard.enable=false", 0);

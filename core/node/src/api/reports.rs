@@ -37,6 +37,9 @@ const POOL_TAG: i32 = 10_007;
 /// The tag of the field with [`ReplicaReport::full_queue`], as text. Earlier releases ignore it.
 const QUEUE_TAG: i32 = 10_016;
 
+/// The tag of an empty field that stands for [`ReplicaReport::has_too_many_keys`]. Earlier releases ignore it.
+const KEYS_TAG: i32 = 10_017;
+
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
 
@@ -84,6 +87,8 @@ pub struct ReplicaReport {
     pub full_pool: Option<String>,
     /// See [`PartitionView::queue_refusal`].
     pub full_queue: Option<String>,
+    /// See [`PartitionView::has_too_many_keys`].
+    pub has_too_many_keys: bool,
     /// The voters, if the replica knows any.
     pub voters: Option<ReportedVoters>,
 }
@@ -139,6 +144,7 @@ impl ReplicaReport {
             voters,
             full_pool: None,
             full_queue: view.queue_refusal().map(Arc::unwrap_or_clone),
+            has_too_many_keys: view.has_too_many_keys(),
             log_end: view.log.log_end(),
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
@@ -159,6 +165,7 @@ impl ReplicaReport {
         tags.extend(self.reopening.clone().map(|text| (REOPENING_TAG, Bytes::from(text))));
         tags.extend(self.full_pool.clone().map(|text| (POOL_TAG, Bytes::from(text))));
         tags.extend(self.full_queue.clone().map(|text| (QUEUE_TAG, Bytes::from(text))));
+        tags.extend(self.has_too_many_keys.then(|| (KEYS_TAG, Bytes::new())));
         if let Some(voters) = &self.voters {
             let mut bytes = Vec::new();
             Writer::<Reports>(&mut bytes).put(voters);
@@ -191,6 +198,7 @@ impl ReplicaReport {
             reopening,
             full_pool,
             full_queue,
+            has_too_many_keys: tags.contains_key(&KEYS_TAG),
             voters,
         })
     }

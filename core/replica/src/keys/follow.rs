@@ -162,7 +162,7 @@ impl Keys {
         self.config.max_bytes > 0 && !self.is_overfull()
     }
 
-    const fn is_overfull(&self) -> bool {
+    pub(crate) const fn is_overfull(&self) -> bool {
         matches!(self.problem, Some(Refusal::TooManyKeys(_)))
     }
 

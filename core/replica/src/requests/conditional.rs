@@ -284,7 +284,7 @@ impl Requests {
     pub(crate) fn release_held(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         if let Some(conditional) = &mut self.conditional {
             conditional.held.release(state, now.instant, out);
-            state.view.set_key_bytes(conditional.keys.bytes());
+            state.view.set_keys(conditional.keys.bytes(), conditional.keys.is_overfull());
             state.view.set_load_refused(conditional.keys.is_unreadable());
         }
     }

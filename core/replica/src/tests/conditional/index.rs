@@ -113,8 +113,10 @@ fn a_full_index_takes_only_batches_that_need_no_more_room() {
     store.configure(config(100));
     store.write("b", "TooManyKeys(100)");
     assert_eq!((store.list().as_str(), store.cluster.view(0).key_bytes()), ("TooManyKeys(100)", 100));
+    assert!(store.cluster.view(0).has_too_many_keys());
     store.configure(config(196));
     assert_eq!(store.list(), "b=2@4 c=1@3");
+    assert!(!store.cluster.view(0).has_too_many_keys());
 }
 
 #[test]
@@ -144,6 +146,7 @@ fn a_replica_that_had_too_many_keys_loads_them_again_as_the_leader() {
     store.configure(config(100));
     store.cluster.run(1_000);
     assert_eq!(store.cluster.view(follower).key_bytes(), 100, "it has dropped its index");
+    assert!(!store.cluster.view(follower).has_too_many_keys(), "a follower refuses no client");
     store.at = leader;
     store.write("a", "at 2");
     store.begin_handover(follower);
