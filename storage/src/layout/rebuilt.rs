@@ -90,18 +90,30 @@ impl Segments {
     }
 
     /// Reads the segments of a log, and flushes them. Returns `None` if it has none. An index file stands in for its
-    /// segment. If the log `may_be_compacted`, it supplies only the epochs.
-    fn read(disk: &Arc<dyn Disk>, tp: TopicPartition, may_be_compacted: bool) -> Result<Option<Self>, DiskError> {
+    /// segment. If the log `may_be_compacted`, it supplies only the epochs. The `recorded` local start may be outdated,
+    /// so the segments below it are left out only as far as their removal has begun.
+    fn read(
+        disk: &Arc<dyn Disk>,
+        tp: TopicPartition,
+        may_be_compacted: bool,
+        recorded: Offset,
+    ) -> Result<Option<Self>, DiskError> {
         let dir = partition_dir(tp);
         let logs = offsets_of(&**disk, &dir, FileKind::Log)?;
         let Some((&first, &last)) = logs.first().zip(logs.last()) else { return Ok(None) };
-        let mut found = Self { first, end: first, untouched: last, ..Self::default() };
+        let beginning_at = |first| Self { untouched: last, ..Self::empty_at(first) };
+        let mut found = beginning_at(first);
         let any_batch = RecoveryInput { flushed: Some(Offset::MAX), ..RecoveryInput::default() };
         for (at, &base) in logs.iter().enumerate() {
             let file = open(&**disk, &dir, base)?;
             file.flush()?;
             let summary = index_file_head(disk, &dir, base).map(|head| head.summary);
             let sealed = summary.filter(|it| it.base == base && Some(&it.next) == logs.get(at + 1));
+            // A power loss can undo the removal of one file, and keep that of a later one.
+            if let Some(&next) = logs.get(at + 1).filter(|next| sealed.is_none() && **next <= recorded) {
+                found = beginning_at(next);
+                continue;
+            }
             sealed.iter().flat_map(|sealed| &sealed.epochs).for_each(|(epoch, start)| found.begin(*epoch, *start));
             if let Some(sealed) = sealed.filter(|_| !may_be_compacted) {
                 found.end = found.end.max(sealed.next);
@@ -163,9 +175,13 @@ pub(super) fn rebuild(
     let start = RecoveryInput::from_state(known, false).local_start();
     let may_be_compacted =
         facts.is_some_and(|facts| facts.is_compacted) || known.compacted != CompactionState::default();
-    let mut found = Segments::read(disk, tp, may_be_compacted)?;
     let (dir, is_alone) = (partition_dir(tp), facts.is_some_and(|facts| facts.is_alone));
     let noted = NotedStart::read(disk, &dir);
+    // The copy of a snapshot is durable before the uploaded segments below it go.
+    let is_tiered = facts.is_some_and(|facts| facts.folder.is_some());
+    let uploaded = read_start_snapshot(disk, &dir)?.filter(|_| is_tiered).map_or(0, |(offset, _)| offset);
+    let recorded = noted.map_or(0, |noted| noted.local_start).max(start).max(uploaded);
+    let mut found = Segments::read(disk, tp, may_be_compacted, recorded)?;
     // The producers are saved at a stop, and at the end of a segment before it is removed.
     let saved_end = offsets_of(&**disk, &dir, FileKind::Snapshot)?.pop().unwrap_or(0);
     if found.is_none() {
@@ -208,10 +224,6 @@ pub(super) fn rebuild(
     }
     // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
     // An only replica has nobody to ask, and after a power loss the note may lack a deletion.
-    // The copy of a snapshot is durable before the uploaded segments below it go.
-    let is_tiered = facts.is_some_and(|facts| facts.folder.is_some());
-    let uploaded = read_start_snapshot(disk, &dir)?.filter(|_| is_tiered).map_or(0, |(offset, _)| offset);
-    let recorded = noted.map_or(0, |noted| noted.local_start).max(start).max(uploaded);
     let first = if facts.is_some_and(|facts| !facts.is_alone) { found.first.min(recorded) } else { found.first };
     let deleted = noted.map(|noted| noted.log_start).filter(|start| *start <= found.end).max(known.log_start);
     records.extend(starts(tp, known, deleted.unwrap_or(0), first, facts));
@@ -269,21 +281,41 @@ mod tests {
     use crate::disk::{FaultPlan, SimDisk};
     use crate::log::tests::{WALL, config, now, valid};
 
+    const TP: TopicPartition = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 0);
+
+    /// Returns a disk with a log that has one segment with one record in each epoch.
+    fn log_of(epochs: LeaderEpoch) -> Arc<dyn Disk> {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
+        let (mut log, _) =
+            Log::open(&disk, &partition_dir(TP), TP, config(), &RecoveryInput::default(), now(0)).unwrap();
+        for epoch in 1..=epochs {
+            if epoch > 1 {
+                log.seal(now(0));
+            }
+            log.append(valid(100, WALL), epoch, now(0)).unwrap();
+            while let Some(job) = log.prepare() {
+                log.prepared(job.run());
+            }
+        }
+        disk
+    }
+
     #[test]
     fn a_corrupt_segment_keeps_the_epochs_of_its_index_file() {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-        let tp = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 0);
-        let dir = partition_dir(tp);
-        let (mut log, _) = Log::open(&disk, &dir, tp, config(), &RecoveryInput::default(), now(0)).unwrap();
-        log.append(valid(100, WALL), 1, now(0)).unwrap();
-        log.seal(now(0));
-        log.append(valid(100, WALL), 2, now(0)).unwrap();
-        while let Some(job) = log.prepare() {
-            log.prepared(job.run());
-        }
-        open(&*disk, &dir, 0).unwrap().zero(0..100).unwrap();
+        let disk = log_of(2);
+        open(&*disk, &partition_dir(TP), 0).unwrap().zero(0..100).unwrap();
         for may_be_compacted in [false, true] {
-            assert_eq!(Segments::read(&disk, tp, may_be_compacted).unwrap().unwrap().epochs, [(1, 0), (2, 1)]);
+            assert_eq!(Segments::read(&disk, TP, may_be_compacted, 0).unwrap().unwrap().epochs, [(1, 0), (2, 1)]);
         }
+    }
+
+    #[test]
+    fn a_log_begins_after_the_segments_that_a_recorded_deletion_has_begun_to_remove() {
+        let disk = log_of(4);
+        let read = |recorded| Segments::read(&disk, TP, false, recorded).unwrap().map(|it| (it.first, it.epochs[0]));
+        assert_eq!(read(3), Some((0, (1, 0))), "no removal has begun");
+        disk.remove_file(&partition_dir(TP).join(file_name(1, FileKind::Log))).unwrap();
+        assert_eq!(read(1), Some((0, (1, 0))), "that segment is lost");
+        assert_eq!([read(2), read(3)], [Some((2, (3, 2))); 2]);
     }
 }
