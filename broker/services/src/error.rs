@@ -224,6 +224,7 @@ impl From<Error> for ServiceError {
             }
             Error::Invalid(_) => Self::bad(&error),
             Error::NoLink => Self::new(StatusCode::CONFLICT, "NO_LINK", error.to_string()),
+            Error::UnderWay => Self::new(StatusCode::CONFLICT, "UNDER_WAY", error.to_string()),
             Error::Refused(conditions) => Self::new(StatusCode::CONFLICT, "ADOPTION_REFUSED", conditions.join("\n")),
             Error::Here(error) if error.code == ErrorCode::UnknownTopicOrPartition => {
                 Self::missing(error.code, error.message)

@@ -26,6 +26,9 @@ pub enum Error {
     /// The cluster has no link.
     #[error("this cluster has no link: start one with `millrace adopt --from HOST:PORT`")]
     NoLink,
+    /// Another task holds the broker's [`FenceLock`](crate::host::FenceLock).
+    #[error("this broker already checks a promotion or changes a fence; try again shortly")]
+    UnderWay,
     /// Each of these conditions prevents the job.
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
@@ -54,7 +57,7 @@ impl Cause for Error {
         match self {
             Self::Source(error) => error.may_pass(),
             Self::Here(error) => error.code == ErrorCode::RequestTimedOut,
-            Self::Forbidden(..) | Self::Invalid(_) | Self::NoLink | Self::Refused(_) => false,
+            Self::Forbidden(..) | Self::Invalid(_) | Self::NoLink | Self::UnderWay | Self::Refused(_) => false,
         }
     }
 }

@@ -34,7 +34,8 @@ const PAUSES: u32 = 7;
 pub(crate) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
 
 impl Claim {
-    /// Fails while another broker has one of the fences. The claim outlasts the longest check.
+    /// Fails while another broker has one of the fences. The claim outlasts the longest check. The task must hold the
+    /// broker's [`FenceLock`](crate::host::FenceLock).
     #[mutation(LiftAnyFence => Ok(Self(None)))]
     pub(crate) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
         let (image, now) = (here.image(), here.now().wall);
@@ -155,6 +156,7 @@ pub(crate) async fn restore_fence(
     timing: Timing,
     topics: &[TopicId],
 ) -> Result<()> {
+    let _alone = here.fence_lock().0.lock().await;
     let claim = Claim::take(here, timing, topics.to_vec()).await?;
     let image = here.image();
     let mut topics: Vec<_> = topics.iter().filter_map(|id| image.topic_by_id(*id)).cloned().collect();
@@ -180,6 +182,7 @@ pub(crate) async fn refence(
     timing: Timing,
     ids: &[TopicId],
 ) -> Result<()> {
+    let _alone = here.fence_lock().0.lock().await;
     let claim = Claim::take(here, timing, ids.to_vec()).await?;
     let raised = async {
         if here.is_returning().await {

@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
+use futures_util::lock::Mutex;
 use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_types::BrokerId;
 
 use crate::report::Reports;
+
+/// Lets only one task of a broker change a fence or rely on it. The claim in the metadata keeps only other brokers out
+/// (rule E12).
+#[derive(Debug, Default)]
+pub struct FenceLock(pub(crate) Mutex<()>);
 
 /// This cluster, from one of its brokers.
 pub trait LocalCluster: Clock {
@@ -30,4 +36,7 @@ pub trait LocalCluster: Clock {
 
     /// Asks all brokers whether one of them runs a `return`.
     fn is_returning(&self) -> LocalBoxFuture<'_, bool>;
+
+    /// The lock that all tasks of this broker share.
+    fn fence_lock(&self) -> &FenceLock;
 }

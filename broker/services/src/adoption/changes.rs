@@ -34,8 +34,6 @@ const STILL_MS: RangeInclusive<u64> = 1_000..=15_000;
 struct Changes {
     /// Each change in progress holds a clone.
     slots: Arc<()>,
-    /// Held during a checked promotion. A second one could rely on a fence that the first then lifts.
-    promotion: Mutex<()>,
     /// Held during a catch-up, so that many of them do not burden the source.
     catching_up: Mutex<()>,
 }
@@ -62,7 +60,8 @@ async fn detached<T: 'static>(
 ) -> Result<T, ServiceError> {
     let slot = Arc::clone(&caller.state::<Changes>().slots);
     if Arc::strong_count(&slot) > CHANGES_MAX + 1 {
-        return Err(under_way(&format!("{CHANGES_MAX} changes of the adoption")));
+        let message = format!("this broker already runs {CHANGES_MAX} changes of the adoption; try again shortly");
+        return Err(ServiceError::new(StatusCode::CONFLICT, "UNDER_WAY", message));
     }
     let (host, (reply, task)) = (Arc::clone(&caller.host), oneshot::channel());
     host.spawn(Box::pin(async move {
@@ -71,10 +70,6 @@ async fn detached<T: 'static>(
         let _has_left = reply.send(change(&caller).await.inspect_err(log));
     }));
     task.await.map_err(|error| ServiceError::internal(error.to_string()))?
-}
-
-fn under_way(work: &str) -> ServiceError {
-    ServiceError::new(StatusCode::CONFLICT, "UNDER_WAY", format!("this broker already runs {work}; try again shortly"))
 }
 
 /// Checks the addresses, and returns the link's name, its pattern, and that of the topics to leave out.
@@ -179,8 +174,6 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
             let (done, manner) = if accept_loss {
                 (promotion::force(caller, timing, chosen).await, "accepting a loss")
             } else {
-                let turn = &caller.state::<Changes>().promotion;
-                let _alone = turn.try_lock().map_err(|_| under_way("the check of a promotion"))?;
                 let done = promotion::promote(
                     &*source(caller)?,
                     caller,

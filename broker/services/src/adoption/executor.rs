@@ -9,7 +9,7 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::adoption::Link;
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor::{self, Findings};
-use millrace_mirror::host::LocalCluster;
+use millrace_mirror::host::{FenceLock, LocalCluster};
 use millrace_mirror::report::Reports;
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
@@ -38,6 +38,10 @@ impl LocalCluster for Caller {
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         Box::pin(async { gather(self, AdoptionQuery::default()).await.reports })
+    }
+
+    fn fence_lock(&self) -> &FenceLock {
+        self.state()
     }
 
     fn is_returning(&self) -> LocalBoxFuture<'_, bool> {

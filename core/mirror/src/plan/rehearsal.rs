@@ -17,7 +17,7 @@ use millrace_types::{BrokerId, ErrorCode, Now};
 use crate::change::scope::Scope;
 use crate::change::{offsets, propose};
 use crate::error::{Error, Result};
-use crate::host::LocalCluster;
+use crate::host::{FenceLock, LocalCluster};
 use crate::readiness::{CheckResults, Condition, queues, setup};
 use crate::report::Reports;
 use crate::source::{Cluster, Group};
@@ -124,6 +124,10 @@ impl LocalCluster for Rehearsal<'_> {
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         self.real.reports()
+    }
+
+    fn fence_lock(&self) -> &FenceLock {
+        self.real.fence_lock()
     }
 
     fn is_returning(&self) -> LocalBoxFuture<'_, bool> {

@@ -71,6 +71,7 @@ pub fn promote<'a>(
     order: PromotionOrder<'a>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
+        let _alone = here.fence_lock().0.try_lock().ok_or(Error::UnderWay)?;
         let image = here.image();
         let mut mirrors = select(&image, order.topics)?;
         if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {

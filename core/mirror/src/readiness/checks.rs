@@ -126,7 +126,7 @@ impl<'a> CheckResults<'a> {
         let lasts = |error: &Error| match error {
             Error::Source(error) => !error.is_retriable(),
             Error::Here(_) => false,
-            Error::Forbidden(..) | Error::Invalid(_) | Error::NoLink | Error::Refused(_) => true,
+            Error::Forbidden(..) | Error::Invalid(_) | Error::NoLink | Error::UnderWay | Error::Refused(_) => true,
         };
         self.found.iter().map(move |(condition, (cases, errors))| match condition {
             _ if !condition.stops(self.step) => Effect::Noted,

@@ -1,6 +1,7 @@
 //! The offsets and the fence of a standby, and the transactions that its promotion names.
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, join};
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersResponse, RequestKind, ResponseKind};
 use millrace_ask::Brokers;
@@ -13,7 +14,8 @@ use millrace_types::TopicPartition;
 use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
-use crate::fence::lift_fence;
+use crate::error::Error;
+use crate::fence::{lift_fence, refence, restore_fence};
 use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::promotion::{PromotionOrder, force, promote, recopy, review};
@@ -146,6 +148,36 @@ fn the_executor_raises_the_fence_of_an_abandoned_return_once() {
             }
         });
     }
+}
+
+#[test]
+fn the_tasks_of_one_broker_change_a_fence_in_turn() {
+    let (world, timing, order) =
+        (World::new(), Timing::default(), PromotionOrder { fence: true, ..Default::default() });
+    let is_fenced = || world.kafka.borrow().acls.contains(&("t".to_owned(), TopicAcl::DenyWrite));
+    world.finalize();
+    world.run(async {
+        let promotion = || promote(&world.kafka, &world, timing, order);
+        let (first, second) = join(promotion(), promotion()).await;
+        assert_eq!((first.err(), second.err()), (None, Some(Error::UnderWay)));
+
+        let ids = [world.image().topic("t").unwrap().id];
+        propose(&world, AdoptionCommand::Stage(ids.into(), ReturnStage::Begun)).await.unwrap();
+        let (source, here) = (&world.kafka, &world);
+        for task in
+            [refence(source, here, timing, &ids).boxed_local(), restore_fence(source, here, timing, &ids).boxed_local()]
+        {
+            let held = world.fence_lock().0.lock().await;
+            lift_fence(source, here, timing, &ids).await.unwrap();
+            let hold = async {
+                world.pass(25).await;
+                assert!(!is_fenced());
+                drop(held);
+            };
+            join(task, hold).await.0.unwrap();
+            assert!(is_fenced());
+        }
+    });
 }
 
 #[test]

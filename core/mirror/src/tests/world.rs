@@ -20,7 +20,7 @@ use millrace_types::{BrokerId, Now, Offset, TopicPartition};
 use super::kafka::Cluster;
 use crate::executor::{Findings, run};
 use crate::fetcher::tests::mirrored_with;
-use crate::host::LocalCluster;
+use crate::host::{FenceLock, LocalCluster};
 use crate::report::{Report, Reports, newest};
 use crate::timing::Timing;
 
@@ -35,6 +35,7 @@ pub(super) struct World {
     /// Whether the source refuses the positions of the mirrors.
     pub(super) is_unconfirmed: Cell<bool>,
     pub(super) is_returning: Cell<bool>,
+    fence_lock: FenceLock,
     image: RefCell<Arc<Image>>,
     ids: RefCell<TopicIds>,
     now: Cell<Now>,
@@ -58,6 +59,7 @@ impl World {
             findings: RefCell::default(),
             is_unconfirmed: Cell::default(),
             is_returning: Cell::default(),
+            fence_lock: FenceLock::default(),
             image: RefCell::new(mirrored_with("delete", BrokerConfig::new(config.iter().copied()).unwrap()).image()),
             ids: RefCell::new(TopicIds::new(2)),
             now: Cell::default(),
@@ -149,6 +151,10 @@ impl LocalCluster for World {
             self.imported.set(import.offsets.values().next().map(|(offset, _)| (import.epoch, *offset)));
         }
         Box::pin(std::future::ready(self.import_answer.borrow().clone()))
+    }
+
+    fn fence_lock(&self) -> &FenceLock {
+        &self.fence_lock
     }
 
     fn is_returning(&self) -> LocalBoxFuture<'_, bool> {

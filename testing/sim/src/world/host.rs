@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_mirror::host::FenceLock;
 use millrace_node::{Answer, Call};
 use millrace_types::{ErrorCode, Now};
 
@@ -22,6 +23,7 @@ pub(super) struct Host {
     pub(super) process: u64,
     clock: Clock,
     pub(super) directory: Arc<Directory>,
+    pub(super) fence_lock: Rc<FenceLock>,
     /// The time at which the job began that has this host.
     pub(super) since: Micros,
 }
@@ -89,7 +91,8 @@ impl World {
     pub(super) fn host(&self, at: usize) -> Option<Host> {
         let (process, clock) = (self.brokers[at].process.as_deref()?, self.brokers[at].clock);
         let (handle, directory) = (self.tasks.handle.clone(), Arc::clone(process.directory()));
-        Some(Host { handle, process: process.number(), clock, directory, since: self.micros() })
+        let fence_lock = Rc::clone(&self.brokers[at].fence_lock);
+        Some(Host { handle, process: process.number(), clock, directory, fence_lock, since: self.micros() })
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::membership::FEATURE_LEVEL;
 use millrace_metadata::{Image, PeerAddress};
+use millrace_mirror::host::FenceLock;
 use millrace_node::host::Address;
 use millrace_raft::ReplicaKey;
 use millrace_storage::{Disk, SimDisk};
@@ -76,6 +78,8 @@ pub(super) struct Machine {
     pub(super) power_armed: bool,
     /// Whether a journal was damaged since the last start that succeeded.
     pub(super) is_damaged: bool,
+    /// The tasks of a process end with it, so the next one finds this lock free.
+    pub(super) fence_lock: Rc<FenceLock>,
     /// The replicated partitions whose log was corrupted on this machine.
     pub(super) corrupted: BTreeSet<TopicPartition>,
     /// The batches that corruption has ever hit on this machine, by their checksums.
@@ -130,6 +134,7 @@ impl Machine {
             earlier_disk_fault: false,
             power_armed: false,
             is_damaged: false,
+            fence_lock: Rc::default(),
             corrupted: BTreeSet::new(),
             corrupted_batches: BTreeSet::new(),
             segment_copies: BTreeMap::new(),

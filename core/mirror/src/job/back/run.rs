@@ -148,6 +148,7 @@ fn progress(groups: &[Group]) -> BTreeSet<(&str, &str, i32, i64, &str)> {
 
 #[mutation(ReturnKeepsFence => Ok(()))]
 async fn lift(job: Job<'_>, partitions: &[Partition<'_>]) -> Result<()> {
+    let _alone = job.here.fence_lock().0.lock().await;
     lift_fence(job.source, job.here, job.timing, &topic_ids(partitions.iter().copied())).await
 }
 

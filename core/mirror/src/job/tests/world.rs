@@ -18,7 +18,7 @@ use millrace_types::{BrokerId, Marker, Now, Offset, Producer, TopicPartition, Tr
 
 use crate::error::Result;
 use crate::fetcher::tests::mirrored;
-use crate::host::LocalCluster;
+use crate::host::{FenceLock, LocalCluster};
 use crate::job::{Job, Progress};
 use crate::readiness::Condition;
 use crate::report::{Report, Reports};
@@ -84,6 +84,7 @@ pub(super) struct World {
     pub(super) theirs: Cluster,
     pub(super) steps: RefCell<Vec<Progress>>,
     pub(super) waived: Vec<Condition>,
+    fence_lock: FenceLock,
     image: RefCell<Arc<Image>>,
     now: Cell<Now>,
     cut: Option<Offset>,
@@ -101,8 +102,16 @@ impl World {
             cluster
         });
         let image = RefCell::new(mirrored(policy).image());
-        let world =
-            Self { ours, theirs, steps: RefCell::default(), waived: Vec::new(), image, now: Cell::default(), cut };
+        let world = Self {
+            ours,
+            theirs,
+            steps: RefCell::default(),
+            waived: Vec::new(),
+            fence_lock: FenceLock::default(),
+            image,
+            now: Cell::default(),
+            cut,
+        };
         if cut.is_some() {
             let order = AdoptionCommand::Promote(vec![world.image().topic("t").unwrap().id], Promotion::Checked);
             world.command(Command::Adoption(order)).now_or_never();
@@ -184,6 +193,10 @@ impl LocalCluster for World {
 
     fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
         pending().boxed()
+    }
+
+    fn fence_lock(&self) -> &FenceLock {
+        &self.fence_lock
     }
 
     fn is_returning(&self) -> LocalBoxFuture<'_, bool> {

@@ -15,7 +15,7 @@ use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor;
 use millrace_mirror::fetcher::{Effect, Event, MirrorFetcher, TICK, outcome};
-use millrace_mirror::host::LocalCluster;
+use millrace_mirror::host::{FenceLock, LocalCluster};
 use millrace_mirror::report::{Reports, newest};
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
@@ -106,6 +106,10 @@ impl LocalCluster for Host {
             let (reports, delay) = (world.reports(world.machine_of(process).unwrap_or(0)), world.wire_delay());
             world.later(1 + delay, |_| promise.keep(reports));
         }))
+    }
+
+    fn fence_lock(&self) -> &FenceLock {
+        &self.fence_lock
     }
 
     fn is_returning(&self) -> Boxed<'_, bool> {
