@@ -1,12 +1,15 @@
 //! Copies ACLs and quotas (rule E9), and compares the users.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
 use millrace_metadata::security::{Quota, canonical_entity, stored_host};
-use millrace_metadata::{Image, Topic, is_internal};
+use millrace_metadata::{Image, ItemError, Topic, is_internal};
+use millrace_mutation::mutation;
+use millrace_types::ErrorCode;
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::quota::EntityName;
 
@@ -15,6 +18,9 @@ use super::scope::Scope;
 use crate::error::{Error, Result};
 use crate::host::LocalCluster;
 use crate::source;
+
+/// The most reads of the ACLs in one round.
+const READS: usize = 5;
 
 /// An ACL of the fence around `topic` (rule E12).
 pub(crate) fn fence_acl(topic: &str, kind: FenceAcl) -> Acl {
@@ -62,17 +68,47 @@ pub(crate) fn followed_acls(scope: &Scope) -> impl Fn(&Acl) -> bool {
     }
 }
 
+/// Reads the source's ACLs without those of a fence. Also returns a scope from after the read.
+async fn read_acls(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    before: &Scope,
+) -> Result<Option<(BTreeSet<Acl>, Scope)>> {
+    let mut before = Arc::clone(&before.image);
+    for _ in 0..READS {
+        let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(None) };
+        // A fence may have been raised or lifted, and a topic promoted, during the read or unknown to this broker.
+        fresh_image(here).await?;
+        let after = Scope::of_link(here)?;
+        let spell = |acl: Acl| Acl { host: stored_host(after.image.membership(), &acl.host), ..acl };
+        let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
+        for acl in before.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
+            theirs.remove(&acl);
+        }
+        if !may_hide_fence(&theirs, &before, &after.image) {
+            return Ok(Some((theirs, after)));
+        }
+        before = after.image;
+    }
+    let text = format!("the mirrors have changed during each of {READS} reads of the source's ACLs");
+    Err(ItemError::new(ErrorCode::RequestTimedOut, text).into())
+}
+
+/// Whether a new one of `acls` may be of a fence that came and went between two images. Neither image names such a
+/// fence, but it has replaced the record of its topic.
+#[mutation(CopyPassingFence => false)]
+fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Image) -> bool {
+    let is_new = |acl: Acl| acls.contains(&acl) && !after.security().acls().contains(&acl);
+    after.unsorted_topics().any(|topic| {
+        topic.is_mirror()
+            && before.topic_by_id(topic.id).is_none_or(|old| !Arc::ptr_eq(old, topic))
+            && [FenceAcl::AllowAll, FenceAcl::DenyWrite].iter().any(|kind| is_new(fence_acl(&topic.name, *kind)))
+    })
+}
+
 /// Adds the source's new ACLs, and removes the copies of those that it has deleted.
 pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn LocalCluster, before: &Scope) -> Result<()> {
-    let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(()) };
-    // A fence may have been raised or lifted, and a topic promoted, during the read or unknown to this broker.
-    fresh_image(here).await?;
-    let after = Scope::of_link(here)?;
-    let spell = |acl: Acl| Acl { host: stored_host(after.image.membership(), &acl.host), ..acl };
-    let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
-    for acl in before.image.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
-        theirs.remove(&acl);
-    }
+    let Some((theirs, after)) = read_acls(source, here, before).await? else { return Ok(()) };
     let (ours, follows) = (after.image.security(), followed_acls(&after));
     let added = theirs.iter().filter(|acl| !ours.acls().contains(acl)).map(|acl| (acl, true));
     let removed = ours.copied_acls().filter(|acl| !theirs.contains(acl)).map(|acl| (acl, false));

@@ -8,12 +8,14 @@ use millrace_ask::Brokers;
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_fake::TopicAcl;
-use millrace_metadata::adoption::{AdoptionCommand, ReturnStage, Stop};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, ReturnStage, Stop};
 use millrace_types::TopicPartition;
 
 use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
+use crate::change::scope::Scope;
+use crate::change::security::follow_acls;
 use crate::error::Error;
 use crate::fence::{lift_fence, refence, restore_fence};
 use crate::host::LocalCluster;
@@ -178,6 +180,47 @@ fn the_tasks_of_one_broker_change_a_fence_in_turn() {
             assert!(is_fenced());
         }
     });
+}
+
+/// A source whose responses arrive a second after it has made them.
+struct Distant<'a>(&'a World);
+
+impl Brokers for Distant<'_> {
+    fn ask(&self, target: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        let response = self.0.kafka.ask(target, request);
+        Box::pin(self.0.pass(1).then(|()| response))
+    }
+}
+
+#[test]
+fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
+    for (kind, acl) in [(FenceAcl::AllowAll, TopicAcl::AllowAll), (FenceAcl::DenyWrite, TopicAcl::DenyWrite)] {
+        // In the second run, the operator has created the same ACL.
+        for stays in [false, true] {
+            let world = World::new();
+            // The executor cannot reach its source, so it corrects nothing.
+            let silent = Cluster::new(&[], 0);
+            silent.borrow_mut().is_silent = true;
+            world.run_with(&silent, async {
+                let (before, id) = (Scope::of_link(&world).unwrap(), world.image().topic("t").unwrap().id);
+                let note = async |kinds| propose(&world, AdoptionCommand::Fence(vec![(id, kinds)])).await.unwrap();
+                note([kind].into()).await;
+                world.kafka.borrow_mut().acls.insert(("t".to_owned(), acl));
+                let lift = async {
+                    world.kafka.borrow_mut().acls.retain(|_| stays);
+                    note([].into()).await;
+                };
+                join(follow_acls(&Distant(&world), &world, &before), lift).await.0.unwrap();
+                assert_eq!(world.image().security().acls().iter().count(), usize::from(stays), "{kind:?}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_copied_fence_is_noticed() {
+    let scenario = a_fence_that_comes_and_goes_during_a_read_is_not_copied as fn();
+    assert_noticed("a_copied_fence_is_noticed", &[(Mutation::CopyPassingFence, scenario)]);
 }
 
 #[test]

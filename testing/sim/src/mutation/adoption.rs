@@ -30,6 +30,8 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::KeepDeletedQueue, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
     // The simulated sources keep their settings.
     (Mirror::SettingsOfAnyTopic, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
+    // A whole promotion rarely fits into one simulated read of the source.
+    (Mirror::CopyPassingFence, Test("core/mirror/src/tests/standby.rs: a_copied_fence_is_noticed")),
     // The last look at the fence leaves this race only the time of one command.
     (Mirror::LiftAnyFence, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
 ];
