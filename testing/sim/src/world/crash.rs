@@ -188,6 +188,9 @@ impl World {
             Notice::Opened { partition, end, suffix_lost, damaged: reported_corrupt } => {
                 let machine = &mut self.brokers[at];
                 machine.watermarks.forget(*partition);
+                if *reported_corrupt && machine.has_lost_start(*partition) {
+                    machine.corrupted.insert(*partition);
+                }
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);

@@ -7,12 +7,18 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL_DIR};
+use bytes::Bytes;
+use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL_DIR, partition_dir};
+use millrace_types::TopicPartition;
 
+use super::machine::Machine;
 use super::replace::Replacement;
 use super::{Phase, World};
 
 const BLOCK: u64 = 4_096;
+
+/// The file in which a log repeats its start.
+const STARTS: &str = "starts";
 
 /// How long a broker is away to fall behind, in microseconds.
 const AWAY: u64 = 1_000_000;
@@ -74,12 +80,28 @@ impl World {
         self.trace.line(self.micros(), format_args!("damage {damage:?} of {place:?} on {broker}: {injected:?}"));
         let machine = &mut self.brokers[at];
         machine.is_damaged = true;
+        machine.has_lost_wal |= place.starts_with(WAL_DIR) && damage != Bit;
+        if place.ends_with(STARTS) {
+            machine.damaged_starts.insert(place.to_owned(), contents(&disk, place));
+        }
         if let Some(key) = machine.key.filter(|_| is_victim) {
             machine.image = None;
             self.gone.insert(key);
             self.ghosts.values_mut().for_each(|ghost| drop(ghost.held.remove(&key)));
         }
     }
+}
+
+impl Machine {
+    /// Whether both records of the partition's deletions are lost. Its deleted segments then count as corruption.
+    pub(super) fn has_lost_start(&self, partition: TopicPartition) -> bool {
+        let path = partition_dir(partition).join(STARTS);
+        self.has_lost_wal && self.damaged_starts.get(&path) == Some(&contents(&self.disk, &path))
+    }
+}
+
+fn contents(disk: &SimDisk, path: &Path) -> Option<Bytes> {
+    disk.open(path, 0).and_then(|file| file.copy(0..file.len())).ok()
 }
 
 /// Lists every file but the journals and the segments, also the staged ones, by its name without digits.

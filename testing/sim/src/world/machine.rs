@@ -78,6 +78,10 @@ pub(super) struct Machine {
     pub(super) power_armed: bool,
     /// Whether a journal was damaged since the last start that succeeded.
     pub(super) is_damaged: bool,
+    /// Whether the write-ahead log has ever lost records.
+    pub(super) has_lost_wal: bool,
+    /// The files `starts` that were damaged, with the bytes that remained.
+    pub(super) damaged_starts: BTreeMap<PathBuf, Option<Bytes>>,
     /// The tasks of a process end with it, so the next one finds this lock free.
     pub(super) fence_lock: Rc<FenceLock>,
     /// The replicated partitions whose log was corrupted on this machine.
@@ -134,6 +138,8 @@ impl Machine {
             earlier_disk_fault: false,
             power_armed: false,
             is_damaged: false,
+            has_lost_wal: false,
+            damaged_starts: BTreeMap::new(),
             fence_lock: Rc::default(),
             corrupted: BTreeSet::new(),
             corrupted_batches: BTreeSet::new(),
