@@ -95,14 +95,15 @@ async fn read_acls(
 }
 
 /// Whether a new one of `acls` may be of a fence that came and went between two images. Neither image names such a
-/// fence, but it has replaced the record of its topic.
+/// fence, but two images share a topic's `Arc` only if nothing has changed that topic.
 #[mutation(CopyPassingFence => false)]
 fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Image) -> bool {
     let is_new = |acl: Acl| acls.contains(&acl) && !after.security().acls().contains(&acl);
+    let kinds = [FenceAcl::AllowAll, FenceAcl::DenyWrite, FenceAcl::Probe];
     after.unsorted_topics().any(|topic| {
-        topic.is_mirror()
+        topic.adopted.is_some()
             && before.topic_by_id(topic.id).is_none_or(|old| !Arc::ptr_eq(old, topic))
-            && [FenceAcl::AllowAll, FenceAcl::DenyWrite].iter().any(|kind| is_new(fence_acl(&topic.name, *kind)))
+            && kinds.iter().any(|kind| is_new(fence_acl(&topic.name, *kind)))
     })
 }
 

@@ -194,7 +194,11 @@ impl Brokers for Distant<'_> {
 
 #[test]
 fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
-    for (kind, acl) in [(FenceAcl::AllowAll, TopicAcl::AllowAll), (FenceAcl::DenyWrite, TopicAcl::DenyWrite)] {
+    for (kind, name, acl) in [
+        (FenceAcl::AllowAll, "t", TopicAcl::AllowAll),
+        (FenceAcl::DenyWrite, "t", TopicAcl::DenyWrite),
+        (FenceAcl::Probe, "t.millrace-probe", TopicAcl::DenyWrite),
+    ] {
         // In the second run, the operator has created the same ACL.
         for stays in [false, true] {
             let world = World::new();
@@ -205,7 +209,7 @@ fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
                 let (before, id) = (Scope::of_link(&world).unwrap(), world.image().topic("t").unwrap().id);
                 let note = async |kinds| propose(&world, AdoptionCommand::Fence(vec![(id, kinds)])).await.unwrap();
                 note([kind].into()).await;
-                world.kafka.borrow_mut().acls.insert(("t".to_owned(), acl));
+                world.kafka.borrow_mut().acls.insert((name.to_owned(), acl));
                 let lift = async {
                     world.kafka.borrow_mut().acls.retain(|_| stays);
                     note([].into()).await;
