@@ -26,8 +26,8 @@ pub enum Error {
     /// The cluster has no link.
     #[error("this cluster has no link: start one with `millrace adopt --from HOST:PORT`")]
     NoLink,
-    /// Another task holds the broker's [`FenceLock`](crate::host::FenceLock).
-    #[error("this broker already checks a promotion or changes a fence; try again shortly")]
+    /// Another task holds one of the topics in the broker's [`FenceLock`](crate::host::FenceLock).
+    #[error("this broker is already promoting, returning or fencing one of these topics; try again after that")]
     UnderWay,
     /// Each of these conditions prevents the job.
     #[error("{}", .0.join("; "))]

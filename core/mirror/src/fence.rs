@@ -34,8 +34,8 @@ const PAUSES: u32 = 7;
 pub(crate) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
 
 impl Claim {
-    /// Fails while another broker has one of the fences. The claim outlasts the longest check. The task must hold the
-    /// broker's [`FenceLock`](crate::host::FenceLock).
+    /// Fails while another broker has one of the fences. The claim outlasts the longest check. The task must hold
+    /// `topics` in its broker's [`FenceLock`](crate::host::FenceLock).
     #[mutation(LiftAnyFence => Ok(Self(None)))]
     pub(crate) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
         let (image, now) = (here.image(), here.now().wall);
@@ -156,7 +156,6 @@ pub(crate) async fn restore_fence(
     timing: Timing,
     topics: &[TopicId],
 ) -> Result<()> {
-    let _alone = here.fence_lock().0.lock().await;
     let claim = Claim::take(here, timing, topics.to_vec()).await?;
     let image = here.image();
     let mut topics: Vec<_> = topics.iter().filter_map(|id| image.topic_by_id(*id)).cloned().collect();
@@ -174,7 +173,7 @@ pub(crate) fn is_unfenced(topic: &Topic) -> bool {
 /// Raises the fence for a return that was cancelled or has lost its broker.
 ///
 /// This takes the claim before it looks for a return, and a return is listed before it waits for the claim. So one of
-/// them sees the other, even on the same broker.
+/// them sees the other.
 #[mutation(KilledReturnLiftsFence => Ok(()))]
 pub(crate) async fn refence(
     source: &dyn Brokers,
@@ -182,7 +181,7 @@ pub(crate) async fn refence(
     timing: Timing,
     ids: &[TopicId],
 ) -> Result<()> {
-    let _alone = here.fence_lock().0.lock().await;
+    let _held = here.fence_lock().hold(ids.iter().copied())?;
     let claim = Claim::take(here, timing, ids.to_vec()).await?;
     let raised = async {
         if here.is_returning().await {

@@ -4,18 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
-use futures_util::lock::Mutex;
 use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_types::BrokerId;
 
+pub use crate::fence_lock::FenceLock;
 use crate::report::Reports;
-
-/// Lets only one task of a broker change a fence or rely on it. The claim in the metadata keeps only other brokers out
-/// (rule E12).
-#[derive(Debug, Default)]
-pub struct FenceLock(pub(crate) Mutex<()>);
 
 /// This cluster, from one of its brokers.
 pub trait LocalCluster: Clock {

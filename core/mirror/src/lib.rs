@@ -9,6 +9,7 @@ pub mod compare;
 pub mod error;
 pub mod executor;
 mod fence;
+mod fence_lock;
 pub mod fetcher;
 pub mod host;
 pub mod job;

@@ -162,7 +162,16 @@ const RULES: &[Rule] = &[
             "ask",
             "fake",
         ],
-        others: Some(&["bytes", "futures-util", "kafka-protocol", "serde", "thiserror", "tracing", "uuid"]),
+        others: Some(&[
+            "bytes",
+            "futures-util",
+            "kafka-protocol",
+            "parking_lot",
+            "serde",
+            "thiserror",
+            "tracing",
+            "uuid",
+        ]),
     },
     Rule {
         folder: "backup",

@@ -71,7 +71,6 @@ pub fn promote<'a>(
     order: PromotionOrder<'a>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
-        let _alone = here.fence_lock().0.try_lock().ok_or(Error::UnderWay)?;
         let image = here.image();
         let mut mirrors = select(&image, order.topics)?;
         if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
@@ -82,6 +81,7 @@ pub fn promote<'a>(
         if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
             return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));
         }
+        let _held = here.fence_lock().hold(mirrors.iter().chain(&earlier).map(|topic| topic.id))?;
         let mut unmet = revisit(source, here, timing, order, &earlier).await?;
         if !mirrors.is_empty() {
             let ids = mirrors.iter().map(|topic| topic.id).collect();

@@ -1,7 +1,7 @@
 //! The offsets and the fence of a standby, and the transactions that its promotion names.
 
 use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, join};
+use futures_util::future::{LocalBoxFuture, join, join4};
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersResponse, RequestKind, ResponseKind};
 use millrace_ask::Brokers;
@@ -17,7 +17,7 @@ use crate::change::propose;
 use crate::change::scope::Scope;
 use crate::change::security::follow_acls;
 use crate::error::Error;
-use crate::fence::{lift_fence, refence, restore_fence};
+use crate::fence::{lift_fence, refence};
 use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::promotion::{PromotionOrder, force, promote, recopy, review};
@@ -153,32 +153,19 @@ fn the_executor_raises_the_fence_of_an_abandoned_return_once() {
 }
 
 #[test]
-fn the_tasks_of_one_broker_change_a_fence_in_turn() {
-    let (world, timing, order) =
-        (World::new(), Timing::default(), PromotionOrder { fence: true, ..Default::default() });
-    let is_fenced = || world.kafka.borrow().acls.contains(&("t".to_owned(), TopicAcl::DenyWrite));
+fn the_tasks_of_one_broker_use_the_fence_of_a_topic_in_turn() {
+    let (world, timing) = (World::new(), Timing::default());
+    let promotion = async |topic: &str| {
+        let order = PromotionOrder { topics: Some(&[topic.to_owned()]), fence: true, waived: &[] };
+        promote(&world.kafka, &world, timing, order).await.err()
+    };
     world.finalize();
     world.run(async {
-        let promotion = || promote(&world.kafka, &world, timing, order);
-        let (first, second) = join(promotion(), promotion()).await;
-        assert_eq!((first.err(), second.err()), (None, Some(Error::UnderWay)));
-
         let ids = [world.image().topic("t").unwrap().id];
-        propose(&world, AdoptionCommand::Stage(ids.into(), ReturnStage::Begun)).await.unwrap();
-        let (source, here) = (&world.kafka, &world);
-        for task in
-            [refence(source, here, timing, &ids).boxed_local(), restore_fence(source, here, timing, &ids).boxed_local()]
-        {
-            let held = world.fence_lock().0.lock().await;
-            lift_fence(source, here, timing, &ids).await.unwrap();
-            let hold = async {
-                world.pass(25).await;
-                assert!(!is_fenced());
-                drop(held);
-            };
-            join(task, hold).await.0.unwrap();
-            assert!(is_fenced());
-        }
+        let executor = refence(&world.kafka, &world, timing, &ids);
+        let errors = join4(promotion("t"), promotion("t"), executor, promotion("out")).await;
+        assert_eq!(errors, (None, Some(Error::UnderWay), Err(Error::UnderWay), None));
+        assert_eq!(promotion("t").await, None);
     });
 }
 

@@ -22,6 +22,7 @@ use super::{deliveries, offsets, settings};
 use crate::change::{propose, propose_if_supported};
 use crate::error::{Error, Result, some_of};
 use crate::fence::{lift_fence, restore_fence};
+use crate::fence_lock::HeldFences;
 use crate::job::context::{Job, Kind, Partition, Progress, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
@@ -39,6 +40,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
 pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
+        let _held = hold_fences(job, topics).await?;
         let mut checks = CheckResults::new(Step::Return, job.waived);
         let mut lifted = Vec::new();
         let result = run(job, topics, &mut checks, &mut lifted).await;
@@ -51,6 +53,18 @@ pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFutu
         }
         result
     })
+}
+
+/// Waits for this broker's other tasks on these fences, each of which has a time limit. The checks come afterwards, since
+/// the source may change meanwhile.
+async fn hold_fences<'a>(job: Job<'a>, topics: Option<&[String]>) -> Result<HeldFences<'a>> {
+    loop {
+        let ids: Vec<_> = Kind::Return.topics(&job.here.image(), topics)?.iter().map(|topic| topic.id).collect();
+        if let Ok(held) = job.here.fence_lock().hold(ids) {
+            return Ok(held);
+        }
+        job.here.sleep(job.timing.poll).await;
+    }
 }
 
 /// `lifted` gets the topics whose fence this run lifts.
@@ -148,7 +162,6 @@ fn progress(groups: &[Group]) -> BTreeSet<(&str, &str, i32, i64, &str)> {
 
 #[mutation(ReturnKeepsFence => Ok(()))]
 async fn lift(job: Job<'_>, partitions: &[Partition<'_>]) -> Result<()> {
-    let _alone = job.here.fence_lock().0.lock().await;
     lift_fence(job.source, job.here, job.timing, &topic_ids(partitions.iter().copied())).await
 }
 

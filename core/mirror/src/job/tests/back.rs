@@ -196,6 +196,18 @@ fn a_failed_return_puts_the_fence_back() {
 }
 
 #[test]
+fn a_return_asks_nothing_while_another_task_holds_the_fence() {
+    let world = world();
+    let held = world.fence_lock().hold([world.image().topic("t").unwrap().id]).unwrap();
+    // Only the end of the link ends this wait.
+    let end = |world: &World| world.decide(AdoptionCommand::End { keep_mirrors: false });
+    world.meanwhile.set(end);
+    assert_refused(&world, "no link");
+    assert_eq!(world.theirs.borrow().asked, 0);
+    drop(held);
+}
+
+#[test]
 fn an_unguarded_return_is_noticed() {
     let scenarios = [
         (Mutation::FailedReturnLiftsFence, a_failed_return_puts_the_fence_back as fn()),

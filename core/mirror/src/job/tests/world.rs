@@ -84,6 +84,8 @@ pub(super) struct World {
     pub(super) theirs: Cluster,
     pub(super) steps: RefCell<Vec<Progress>>,
     pub(super) waived: Vec<Condition>,
+    /// Runs at the next pause of the job.
+    pub(super) meanwhile: Cell<fn(&World)>,
     fence_lock: FenceLock,
     image: RefCell<Arc<Image>>,
     now: Cell<Now>,
@@ -107,6 +109,7 @@ impl World {
             theirs,
             steps: RefCell::default(),
             waived: Vec::new(),
+            meanwhile: Cell::new(|_| {}),
             fence_lock: FenceLock::default(),
             image,
             now: Cell::default(),
@@ -174,6 +177,7 @@ impl Clock for World {
 
     fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
         self.now.update(|now| Now { instant: now.instant.after(time), wall: now.wall + 1 });
+        self.meanwhile.replace(|_| {})(self);
         ready(()).boxed()
     }
 }
