@@ -10,7 +10,7 @@ use millrace_client::core::raw::Target;
 use millrace_coordinator::Deliveries;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, ReturnStage, Returned};
 use millrace_metadata::config::{MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE};
-use millrace_metadata::is_internal;
+use millrace_metadata::{Image, is_internal};
 use millrace_mutation::mutation;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ProducerId, TopicId};
@@ -112,9 +112,7 @@ async fn run(
             .is_none_or(|old| (old.upto, old.source_end) < (stream.note.upto, stream.note.source_end))
     });
     note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
-    let fenced =
-        partitions.iter().filter(|one| one.topic.adopted.iter().any(|it| it.fence.contains(&FenceAcl::DenyWrite)));
-    *lifted = topic_ids(fenced.copied());
+    *lifted = fenced(&job.here.image(), &partitions);
     lift(job, &partitions).await?;
     let cuts: Vec<_> = streams.iter().map(|stream| deliveries::Cut::of(stream.partition, &stream.owed)).collect();
     streams.retain(|stream| stream.left() > 0);
@@ -139,6 +137,14 @@ async fn run(
 
 fn topic_ids<'a>(partitions: impl Iterator<Item = Partition<'a>>) -> Vec<TopicId> {
     partitions.filter(|one| one.number == 0).map(|one| one.topic.id).collect()
+}
+
+/// The topics that have a fence in `image`. Another broker may have raised it since the return began.
+fn fenced(image: &Image, partitions: &[Partition<'_>]) -> Vec<TopicId> {
+    let mut ids = topic_ids(partitions.iter().copied());
+    let adopted = |id| image.topic_by_id(id)?.adopted.as_ref();
+    ids.retain(|id| adopted(*id).is_some_and(|adopted| adopted.fence.contains(&FenceAcl::DenyWrite)));
+    ids
 }
 
 #[mutation(ReturnWithoutStages => Ok(()))]

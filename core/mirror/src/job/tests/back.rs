@@ -184,15 +184,25 @@ fn other_writes_at_the_source_are_stray_until_the_return_is_done() {
 
 #[test]
 fn a_failed_return_puts_the_fence_back() {
-    let (mut world, acl) = (world(), ("t".to_owned(), TopicAcl::DenyWrite));
-    world.decide(AdoptionCommand::Fence(vec![(world.image().topic("t").unwrap().id, [FenceAcl::DenyWrite].into())]));
-    world.theirs.get_mut().acls.insert(acl.clone());
-    world.theirs.get_mut().produce_error = ErrorCode::InvalidRecord.code();
-    assert_refused(&world, "our records from offset 2");
-    assert!(world.theirs.borrow().acls.contains(&acl), "{:?}", world.steps);
-    world.theirs.get_mut().produce_error = 0;
-    assert_eq!(result(&world).0, RETURNED);
-    assert!(world.theirs.borrow().acls.is_empty());
+    let raise = |world: &World| {
+        let id = world.image().topic("t").unwrap().id;
+        world.decide(AdoptionCommand::Fence(vec![(id, [FenceAcl::DenyWrite].into())]));
+        world.theirs.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
+    };
+    for is_raised_during_checks in [false, true] {
+        let mut world = world();
+        if is_raised_during_checks {
+            world.meanwhile.set(raise)
+        } else {
+            raise(&world)
+        }
+        world.theirs.get_mut().produce_error = ErrorCode::InvalidRecord.code();
+        assert_refused(&world, "our records from offset 2");
+        assert_eq!(world.theirs.borrow().acls.len(), 1, "{:?}", world.steps);
+        world.theirs.get_mut().produce_error = 0;
+        assert_eq!(result(&world).0, RETURNED);
+        assert!(world.theirs.borrow().acls.is_empty());
+    }
 }
 
 #[test]
