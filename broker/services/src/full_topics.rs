@@ -9,7 +9,7 @@ use millrace_replica::PartitionView;
 /// The most topics of each kind that one broker names in the cluster's health.
 const MAX_CONCERNS: usize = 10;
 
-/// Returns a concern for each topic in which this broker refuses jobs, or all writes by key.
+/// Returns a concern for each topic whose queue or keys make this broker refuse writes.
 pub(crate) fn concerns(directory: &Directory) -> Vec<Concern> {
     let queues = topics(directory, |view| view.queue_refusal().is_some()).map(|name| {
         let summary = format!("Topic:{name} refuses producers, because a queue has too many unfinished jobs");
