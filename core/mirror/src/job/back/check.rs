@@ -13,6 +13,7 @@ use crate::fetcher::batches::is_sources_own;
 use crate::job::context::{Partition, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
+use crate::readiness::records::span;
 use crate::readiness::{CheckResults, Condition};
 use crate::source::{self, End, Group};
 
@@ -117,16 +118,19 @@ pub(super) async fn progress(
     if end < note.source_end {
         return Err(Error::refused(format!("{partition}: the source has lost records: it {ends}")));
     }
-    let (mut upto, mut sending) = (note.upto, note.sending);
+    let (mut upto, mut sending, mut own) = (note.upto, note.sending, String::new());
     let (mut reader, mut is_stray) = (Reader::new(theirs, partition, note.source_end..end, End::High), false);
     while let Some(batch) = reader.peek().await?.filter(|_| !is_stray || sending.is_some()) {
         match sending.take_if(|_| Some(batch.header.producer_id) == note.producer) {
-            Some((sent, _)) => upto = sent,
+            Some((sent, _)) => {
+                let offsets = span(&(batch.header.base_offset..batch.header.last_offset() + 1));
+                (upto, own) = (sent, format!(" (leave out {offsets}, which this cluster has returned)"));
+            }
             None => is_stray |= !is_sources_own(partition.topic, &batch.header, &batch.bytes),
         }
         reader.pop();
     }
-    checks.add(Condition::Stray, (is_stray || reader.skipped_to.is_some()).then(|| format!("{partition} {ends}")));
+    checks.add(Condition::Stray, (is_stray || reader.skipped_to.is_some()).then(|| format!("{partition} {ends}{own}")));
     // Other batches have taken offsets, so the sequence of the earlier producer cannot go on.
     Ok(Returned { upto, source_end: end, ..Returned::default() })
 }

@@ -170,6 +170,9 @@ impl<'a> Stream<'a> {
         if let Some(batch) = batch {
             theirs.pace(batch.len()).await;
             let at = self.produce(batch).await?;
+            if let Some((_, source_end)) = self.note.sending {
+                (theirs.job.progress)(Progress::Records(distance(expected, source_end)));
+            }
             if at != expected {
                 return Err(Error::refused(format!(
                     "{partition}: the source has put our records from offset {} at {at} instead of {expected}, so it has \
@@ -180,7 +183,6 @@ impl<'a> Stream<'a> {
         }
         if let Some((upto, source_end)) = self.note.sending.take() {
             (theirs.job.progress)(Progress::Passed(distance(self.note.upto, upto)));
-            (theirs.job.progress)(Progress::Records(distance(expected, source_end)));
             self.note = Returned { upto, source_end, ..self.note };
         }
         Ok(())

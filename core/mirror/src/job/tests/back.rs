@@ -11,7 +11,7 @@ use millrace_types::ErrorCode;
 use super::world::{World, remove, script, write};
 use crate::executor::Watch;
 use crate::host::LocalCluster;
-use crate::job::give_back;
+use crate::job::{Progress, give_back};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::promotion::{Dropped, recopy};
 use crate::readiness::Condition;
@@ -182,13 +182,28 @@ fn other_writes_at_the_source_are_stray_until_the_return_is_done() {
     assert_eq!((strays(&world), is_read_only(&world)), (0, true));
 }
 
+fn raise(world: &World) {
+    let id = world.image().topic("t").unwrap().id;
+    world.decide(AdoptionCommand::Fence(vec![(id, [FenceAcl::DenyWrite].into())]));
+    world.theirs.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
+}
+
+#[test]
+fn a_batch_that_lands_behind_a_stray_record_is_counted_and_named() {
+    let mut world = world();
+    raise(&world);
+    // The first pause is among the checks, and the second follows the removal of the fence.
+    world.meanwhile.set(|world| world.meanwhile.set(|world| write(&mut world.theirs.borrow_mut(), "x1")));
+    assert_refused(&world, "at 3 instead of 2");
+    assert!(world.steps.borrow().iter().any(|step| matches!(step, Progress::Records(1..))), "{:?}", world.steps);
+    assert_refused(&world, "(leave out offsets 3 to ");
+    world.waived.push(Condition::Stray);
+    world.theirs.get_mut().takes_any_first_sequence = true;
+    assert_eq!(result(&world).0, RETURNED.replace("b1", "b1 x1"));
+}
+
 #[test]
 fn a_failed_return_puts_the_fence_back() {
-    let raise = |world: &World| {
-        let id = world.image().topic("t").unwrap().id;
-        world.decide(AdoptionCommand::Fence(vec![(id, [FenceAcl::DenyWrite].into())]));
-        world.theirs.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
-    };
     for is_raised_during_checks in [false, true] {
         let mut world = world();
         if is_raised_during_checks {
