@@ -25,7 +25,7 @@ const RULES: &[(&str, &str)] = &[
 /// arguments for the test runner.
 const FINDERS: &[(&str, &str, &[&str])] = &[
     ("raft", "cluster", &["mutations::", "--include-ignored", "--skip", "print_trace"]),
-    ("metadata", "cluster", &["mutations::", "--include-ignored"]),
+    ("metadata", "cluster", &["mutations::", "a_broken_rule_of_forcing", "--include-ignored"]),
     ("raft", "millrace_raft", &[]),
     ("metadata", "millrace_metadata", &[]),
     ("storage", "storage", &["is_caught"]),
@@ -37,7 +37,7 @@ const FINDERS: &[(&str, &str, &[&str])] = &[
     ("mirror", "millrace_mirror", &[]),
     ("tier", "millrace_tier", &[]),
     ("backup", "millrace_backup", &[]),
-    ("sim", "seeds", &["broken_rules_of_restores_and_adoptions", "--include-ignored"]),
+    ("sim", "seeds", &["broken_rules_of_restores", "--include-ignored"]),
 ];
 
 /// Prefix that a test prints before the name of a mutation that it has caught.

@@ -273,8 +273,9 @@ fn lost_clusters_are_restored_in_the_first_seeds() {
 #[test]
 #[ignore = "takes minutes; `cargo xtask mutations` runs it"]
 #[expect(clippy::print_stdout, reason = "that command reads the lines")]
-fn broken_rules_of_restores_and_adoptions_are_noticed() {
-    for (profile, option) in [(Profile::Restore, "--restore"), (Profile::Adoption, "--adoption")] {
+fn broken_rules_of_restores_adoptions_and_journals_are_noticed() {
+    let kinds = [(Profile::Restore, "--restore"), (Profile::Adoption, "--adoption"), (Profile::Journals, "--journals")];
+    for (profile, option) in kinds {
         let (rules, mut unbroken) = (mutation::all().into_iter(), BTreeMap::new());
         for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
             let mutation = Some(rule.name.clone());
