@@ -40,7 +40,8 @@ const AFTER_STOP: &str = "`millrace adopt recopy TOPIC` copies anew, if the sour
 const AFTER_COMMIT: &str = "This is right for a group that has moved here. After a mere trial, `millrace group delete \
                             GROUP` deletes all its offsets here, and those of mirrors are copied again.";
 const AFTER_GAP: &str = "A group that had not read them skips them. `verify` and `promote` need `--waive gaps`.";
-const AFTER_STRAY: &str = "Stop the source's producers. Then consume these records there, and produce them here.";
+const AFTER_STRAY: &str = "Stop the source's producers. Then consume these records there, and produce them here. \
+                           After a failed `adopt return`, first run that again: it names its own records among them.";
 
 /// With `waive`, waits until the readiness check passes. That check asks the source, and so needs `slow_flags`.
 pub(super) async fn run(

@@ -109,7 +109,12 @@ async fn look_at_returned(
             Some(ours) => {
                 checks.add(Condition::LeftBehind, [format!("{} of {name}, which have not returned", span(&ours))]);
                 let theirs = note.sending.map_or(note.source_end, |(_, end)| end)..ends.of(&topic.name, number)?;
-                checks.add(Condition::Stray, (!theirs.is_empty()).then(|| format!("{name} has {}", span(&theirs))));
+                // Otherwise the watch names them, and also finds those in front of the batch that was being sent.
+                let is_unwatched = topic.adopted.as_ref().is_some_and(|adopted| adopted.has_gone_back());
+                checks.add(
+                    Condition::Stray,
+                    (is_unwatched && !theirs.is_empty()).then(|| format!("{name} has {}", span(&theirs))),
+                );
             }
         }
     }

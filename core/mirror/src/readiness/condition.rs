@@ -113,7 +113,7 @@ const TABLE: [(Condition, &str, &str, &str); 27] = [
     (Condition::Fence, "fence", "a fence cannot stop the writers",
         "Stop them yourself, and leave out --fence"),
     (Condition::Stray, "stray", "the source has records that this cluster lacks",
-        "Stop their producer, and produce them here"),
+        "Stop their producer, and produce them here, except those that `adopt return` has written and names"),
     (Condition::Queues, "queues", "queues would lack settings or their dead-letter topics",
         "Remove the cause, and mirror and promote a queue's topics together"),
     (Condition::Schemas, "schemas", "topics validate records, and would refuse all without their schemas",

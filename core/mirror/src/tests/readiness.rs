@@ -4,7 +4,7 @@ use futures_util::future::join;
 use kafka_protocol::messages::RequestKind;
 use millrace_ask::Clock;
 use millrace_fake::TopicAcl::{AllowAll, DenyWrite};
-use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, Promotion, Returned, Stop};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, Promotion, ReturnStage, Returned, Stop};
 use millrace_metadata::{Command, DeleteTopics, TopicRef};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_types::acl::{Acl, ResourceType};
@@ -343,6 +343,22 @@ fn the_end_names_new_topics_an_unfinished_return_and_the_fence_of_a_deleted_topi
         let unmet = end(&[Condition::Behind, Condition::Stray]).await.unwrap();
         assert_names(&unmet, Condition::LeftBehind, Effect::Noted, "offsets 4 to 9 of t-0, which have not returned");
         assert_names(&unmet, Condition::LeftBehind, Effect::Noted, "the fence around out");
+    });
+}
+
+#[test]
+fn the_end_names_the_stray_writes_during_a_return_once() {
+    let world = World::new();
+    world.finalize();
+    world.run(async {
+        promote_all(&world, false, &[]).await.unwrap();
+        let (at, sending) = (partition(&world, "t"), Some((10, 11)));
+        propose(&world, AdoptionCommand::Stage(vec![at.topic], ReturnStage::Begun)).await.unwrap();
+        let note = Returned { upto: 9, source_end: 10, producer: Some(7), sending };
+        propose(&world, AdoptionCommand::Returned(vec![(at, note)])).await.unwrap();
+        (0..2).for_each(|_| write(&world, "t"));
+        let refusal = end(&world.kafka, &world, Timing::default(), false, &[]).await.unwrap_err().to_string();
+        assert!(refusal.contains("lacks: t-0 has offsets 10 to 11. "), "{refusal}");
     });
 }
 
