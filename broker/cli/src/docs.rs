@@ -74,14 +74,14 @@ mod tests {
     /// The highest API key in Kafka 4.3.
     const HIGHEST: i16 = 92;
 
-    /// The API keys in the first column of a row: `1`, `1, 2` or `1 to 3, 5`.
+    /// The API keys in the first column of a row: `1`, `1, 2` or `1 to 3, 5`. A column with other text has none.
     fn keys(row: &str) -> Vec<i16> {
         let column = row.strip_prefix("| ").and_then(|row| row.split(" |").next()).unwrap_or_default();
         let range = |part: &str| {
             let (first, last) = part.split_once(" to ").unwrap_or((part, part));
             Some(first.trim().parse().ok()?..=last.trim().parse().ok()?)
         };
-        column.split(',').filter_map(range).flatten().collect()
+        column.split(',').map(range).collect::<Option<Vec<_>>>().into_iter().flatten().flatten().collect()
     }
 
     #[test]
