@@ -23,8 +23,8 @@ pub(super) enum ClusterCommand {
     #[command(after_help = "Exit code 0: the condition holds. 6: it does not. 3: no broker answers.\n\n\
                             Example:\n  millrace cluster wait --may-stop 2 --timeout 10min && systemctl restart millrace")]
     Wait {
-        /// Wait only until all partitions take writes, and topics and settings can change. A topic that refuses writes
-        /// because its queue, its keys or a pool has reached a limit does not count.
+        /// Wait only until all partitions take writes, and topics and settings can change. It does not wait for a topic
+        /// that refuses writes because its queue, its keys or a pool has reached a limit.
         #[arg(long, conflicts_with = "may_stop")]
         available: bool,
         /// Wait until this broker may stop, or with `any` each one.
