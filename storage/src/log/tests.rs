@@ -101,20 +101,6 @@ fn segments_roll_by_size_and_are_finished_by_a_job() {
 }
 
 #[test]
-fn only_a_tiny_segment_keeps_its_idle_index() {
-    for (value_len, is_dropped) in [(1, false), (100, true)] {
-        let mut log = open_log(&sim(), config());
-        log.append(valid(value_len, WALL), 1, now(0)).expect("appends");
-        log.seal(now(0));
-        while let Some(job) = log.prepare() {
-            log.prepared(job.run());
-        }
-        (0..2).for_each(|_| log.segments()[0].forget_idle_index());
-        assert_eq!(log.view().read(0, 1, 1000, true).expect("reads").cold.is_some(), is_dropped);
-    }
-}
-
-#[test]
 fn segments_roll_before_their_index_grows_too_large() {
     // Index entries are 1000 bytes apart, so every second batch of about 600 bytes gets one.
     let rolled = |segment_index_bytes| {

@@ -11,9 +11,6 @@ use super::{Content, FileKind, FileWalk, Segment, file_name};
 use crate::disk::{DiskError, ReadAhead};
 use crate::index::{Index, decode_index_file, encode_index_file};
 
-/// A segment of up to so many bytes has at most two batches, so its index is smaller than the rest of its state.
-const TINY: u64 = 128;
-
 impl Segment {
     /// Lets a sealed segment take appends again.
     pub(crate) fn reopen(&self, limit: u64) {
@@ -175,11 +172,8 @@ impl Segment {
     }
 
     /// Drops the index of a sealed segment that was not used since the previous call.
-    ///
-    /// A tiny segment keeps it. A reader that skips a run of such segments without records starts again after each index
-    /// that it loads, and so needs all of them at once.
     pub(crate) fn forget_idle_index(&self) {
-        if self.is_sealed() && !self.touched.swap(false, Ordering::Relaxed) && self.used() > TINY {
+        if self.is_sealed() && !self.touched.swap(false, Ordering::Relaxed) {
             self.content.write().drop_index();
             self.uncount_index();
         }

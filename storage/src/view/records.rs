@@ -6,7 +6,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
 
 use super::verified::Trust;
-use super::{LogView, ReadError, Slice};
+use super::{LogView, ReadError, Slice, WarmJob};
 use crate::aborted::AbortedTransaction;
 use crate::segment::{ReadRange, Walk, WalkedBatch};
 
@@ -72,12 +72,26 @@ impl LogView {
             if slice.next >= upto.min(self.log_end()) {
                 break;
             }
-            slice = read(slice.next, max_bytes.max(MIN_SKIP_BYTES))?;
+            let rest = ReadRange { from: slice.next, max_bytes: max_bytes.max(MIN_SKIP_BYTES), ..range };
+            slice = self.read_range(rest, trust)?;
+            slice.cold = slice.cold.map(|_| WarmJob::past_empty(self.clone(), rest));
         }
         if slice.first > from && slice.bytes.len() > max_bytes {
             return read(slice.first, max_bytes);
         }
         Ok(slice)
+    }
+
+    /// Loads a whole run of batches without records, and the batches behind it. A reader passes the run only while all
+    /// of its segments are in memory. With a job for each, the first could be dropped as idle before the last is loaded.
+    pub(super) fn warm_past_empty(&self, ReadRange { mut from, upto, max_bytes, .. }: ReadRange) {
+        for _ in 0..MAX_SKIPS {
+            let Ok(Slice { bytes, .. }) = self.read_blocking(from, upto, max_bytes) else { return };
+            match leading_empty(&bytes, from) {
+                Some((len, next)) if len == bytes.len() => from = next,
+                _ => return,
+            }
+        }
     }
 
     /// Turns the result of [`LogView::read_records`] up to `upto` into batches that every client can read. kafka-go

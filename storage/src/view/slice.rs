@@ -35,6 +35,7 @@ pub struct WarmJob(Warm);
 #[derive(Debug)]
 enum Warm {
     Batches { segment: Arc<Segment>, range: ReadRange },
+    PastEmpty { view: LogView, range: ReadRange },
     Aborted { segment: Arc<Segment>, offsets: Range<Offset> },
     Search { view: LogView, wanted: TimeQuery, upto: Offset },
 }
@@ -42,6 +43,10 @@ enum Warm {
 impl WarmJob {
     pub(crate) const fn new(segment: Arc<Segment>, range: ReadRange) -> Self {
         Self(Warm::Batches { segment, range })
+    }
+
+    pub(super) const fn past_empty(view: LogView, range: ReadRange) -> Self {
+        Self(Warm::PastEmpty { view, range })
     }
 
     pub(super) const fn aborted(segment: Arc<Segment>, offsets: Range<Offset>) -> Self {
@@ -56,6 +61,7 @@ impl WarmJob {
     pub fn run(self) {
         match self.0 {
             Warm::Batches { segment, range } => segment.warm(range),
+            Warm::PastEmpty { view, range } => view.warm_past_empty(range),
             Warm::Aborted { segment, offsets } => segment.warm_aborted(offsets),
             // Drop the result: the caller's retry finds the record again, or returns the error stored in the segment.
             Warm::Search { view, wanted, upto } => drop(view.search(wanted, upto, Pages::ReadIn)),

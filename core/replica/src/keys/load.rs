@@ -37,11 +37,9 @@ impl Load {
     pub(crate) fn run(self) -> Loaded {
         let mut loaded = Loaded { batches: Vec::new(), rest: self.offsets.clone(), is_unreadable: false };
         for _ in 0..MAX_READS {
-            match self.view.read_committed(loaded.rest.start, self.offsets.end, STEP_BYTES, true) {
+            match self.view.read_committed(self.offsets.start, self.offsets.end, STEP_BYTES, true) {
                 Ok((slice, aborted)) => match slice.cold {
                     Some(job) => {
-                        // The read has skipped only batches without records up to here.
-                        loaded.rest.start = slice.first;
                         job.run();
                         continue;
                     }

@@ -4,10 +4,10 @@ use millrace_types::Offset;
 use millrace_types::TransactionOutcome::Abort;
 
 use super::rig::{By, Rig};
-use crate::Slice;
 use crate::disk::CrashKind;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::segment::Walk;
+use crate::{Slice, WarmJob};
 
 fn fetch(rig: &Rig, from: Offset, upto: Offset, max_bytes: usize) -> Slice {
     let view = rig.log.view();
@@ -79,6 +79,11 @@ fn a_small_fetch_gets_past_a_long_run_in_many_segments() {
     rig.pass();
     assert!(rig.log.view().segments().len() > 40);
     assert_eq!(batches(&fetch(&rig, 0, 400, 1)), [(399, 1)]);
+
+    let view = rig.log.view();
+    (0..2).for_each(|_| view.segments().iter().for_each(|segment| segment.forget_idle_index()));
+    let jobs = std::iter::from_fn(|| view.read_records(0, 400, 1, true).unwrap().cold).map(WarmJob::run);
+    assert_eq!(jobs.take(100).count(), 2, "one job for the first segment, and one for the rest of the run");
 }
 
 #[test]
