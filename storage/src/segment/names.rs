@@ -30,7 +30,7 @@ pub(crate) const SPARE: &str = "next.tmp";
 pub(crate) const COMMITTED: &str = "committed";
 
 /// The file that notes where the log begins. Release 0.1.3 would ignore a [`COMMITTED`] that had these notes too.
-pub(crate) const STARTS: &str = "starts";
+pub const STARTS: &str = "starts";
 
 /// The second copy of the producer snapshot at the local start of a tiered log.
 pub(crate) const START_SNAPSHOT: &str = "start-snapshot";

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL_DIR, partition_dir};
+use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, STARTS, SimDisk, WAL_DIR, partition_dir};
 use millrace_types::TopicPartition;
 
 use super::machine::Machine;
@@ -16,9 +16,6 @@ use super::replace::Replacement;
 use super::{Phase, World};
 
 const BLOCK: u64 = 4_096;
-
-/// The file in which a log repeats its start.
-const STARTS: &str = "starts";
 
 /// How long a broker is away to fall behind, in microseconds.
 const AWAY: u64 = 1_000_000;
