@@ -85,7 +85,7 @@ async fn read_acls(
         for acl in before.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
             theirs.remove(&acl);
         }
-        if !may_hide_fence(&theirs, &before, &after.image) {
+        if !may_hide_fence(&theirs, &before, &after) {
             return Ok(Some((theirs, after)));
         }
         before = after.image;
@@ -94,13 +94,14 @@ async fn read_acls(
     Err(ItemError::new(ErrorCode::RequestTimedOut, text).into())
 }
 
-/// Whether a new one of `acls` may be of a fence that came and went between two images. Neither image names such a
-/// fence, but two images share a topic's `Arc` only if nothing has changed that topic.
+/// Whether one of `acls` would be copied, and may be of a fence that came and went between two images. Neither image
+/// names such a fence, but two images share a topic's `Arc` only if nothing has changed that topic.
 #[mutation(CopyPassingFence => false)]
-fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Image) -> bool {
-    let is_new = |acl: Acl| acls.contains(&acl) && !after.security().acls().contains(&acl);
+fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Scope) -> bool {
+    let (ours, follows) = (after.image.security(), followed_acls(after));
+    let is_new = |acl: Acl| acls.contains(&acl) && !ours.acls().contains(&acl) && follows(&acl);
     let kinds = [FenceAcl::AllowAll, FenceAcl::DenyWrite, FenceAcl::Probe];
-    after.unsorted_topics().any(|topic| {
+    after.image.unsorted_topics().any(|topic| {
         topic.adopted.is_some()
             && before.topic_by_id(topic.id).is_none_or(|old| !Arc::ptr_eq(old, topic))
             && kinds.iter().any(|kind| is_new(fence_acl(&topic.name, *kind)))

@@ -209,6 +209,21 @@ fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
 }
 
 #[test]
+fn an_acl_that_is_not_followed_causes_no_second_read() {
+    let (world, silent) = (World::new(), Cluster::new(&[], 0));
+    silent.borrow_mut().is_silent = true;
+    world.kafka.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
+    world.run_with(&silent, async {
+        let before = Scope::of_link(&world).unwrap();
+        force(&world, Timing::default(), None).await.unwrap();
+        let asked = world.kafka.borrow().asked;
+        follow_acls(&world.kafka, &world, &before).await.unwrap();
+        assert_eq!(world.kafka.borrow().asked, asked + 1);
+        assert_eq!(world.image().security().acls().iter().count(), 0);
+    });
+}
+
+#[test]
 fn a_copied_fence_is_noticed() {
     let scenario = a_fence_that_comes_and_goes_during_a_read_is_not_copied as fn();
     assert_noticed("a_copied_fence_is_noticed", &[(Mutation::CopyPassingFence, scenario)]);
