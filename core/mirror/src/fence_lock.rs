@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use millrace_mutation::mutation;
 use millrace_types::TopicId;
 use parking_lot::Mutex;
 
@@ -19,6 +20,7 @@ pub(crate) struct HeldFences<'a>(&'a FenceLock, BTreeSet<TopicId>);
 
 impl FenceLock {
     /// Takes all of `topics`, or none.
+    #[mutation(ShareFence => Ok(HeldFences(self, BTreeSet::new())))]
     pub(crate) fn hold(&self, topics: impl IntoIterator<Item = TopicId>) -> Result<HeldFences<'_>> {
         let (wanted, mut held) = (BTreeSet::from_iter(topics), self.0.lock());
         if !held.is_disjoint(&wanted) {

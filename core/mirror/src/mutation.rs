@@ -22,6 +22,8 @@ pub enum Mutation {
     FenceWithoutProof,
     /// A command lifts a fence that another broker holds (rule E12).
     LiftAnyFence,
+    /// Two tasks of one broker use a fence at the same time (rule E12).
+    ShareFence,
     /// The ACL of a fence is copied if the fence has come and gone during the read (rule E12).
     CopyPassingFence,
     /// `return` leaves the fence at the source (rule E15).

@@ -25,6 +25,7 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::FailedReturnLiftsFence, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
     (Mirror::ReturnOnlyAboveCut, Test("core/mirror/src/job/tests/carried.rs: a_torn_return_is_noticed")),
     (Mirror::ReturnWithoutStages, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ShareFence, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
     (Mirror::EndWithoutLook, Simulator),
     (Mirror::QueueWithoutSettings, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
     (Mirror::KeepDeletedQueue, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),

@@ -213,7 +213,7 @@ fn a_failed_return_puts_the_fence_back() {
         }
         world.theirs.get_mut().produce_error = ErrorCode::InvalidRecord.code();
         assert_refused(&world, "our records from offset 2");
-        assert_eq!(world.theirs.borrow().acls.len(), 1, "{:?}", world.steps);
+        assert_eq!(world.theirs.borrow().acls, [("t".to_owned(), TopicAcl::DenyWrite)].into(), "{:?}", world.steps);
         world.theirs.get_mut().produce_error = 0;
         assert_eq!(result(&world).0, RETURNED);
         assert!(world.theirs.borrow().acls.is_empty());
@@ -237,6 +237,7 @@ fn an_unguarded_return_is_noticed() {
     let scenarios = [
         (Mutation::FailedReturnLiftsFence, a_failed_return_puts_the_fence_back as fn()),
         (Mutation::ReturnWithoutTombstones, a_return_over_a_new_link_is_refused_if_compaction_has_removed_records),
+        (Mutation::ShareFence, a_return_asks_nothing_while_another_task_holds_the_fence),
         (Mutation::ReturnWithoutStages, other_writes_at_the_source_are_stray_until_the_return_is_done),
     ];
     assert_noticed("an_unguarded_return_is_noticed", &scenarios);
