@@ -95,7 +95,8 @@ pub struct AdoptionLink {
 pub struct AdoptedTopic {
     /// Its name.
     pub name: String,
-    /// Whether a promotion has denied writes to it at the source.
+    /// Whether a promotion has denied writes to it at the source, or has begun to. If that promotion has failed and
+    /// could not reach the source, the denial may be missing.
     pub fenced: bool,
     /// The sums over its partitions.
     #[serde(flatten)]
