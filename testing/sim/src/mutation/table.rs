@@ -197,7 +197,7 @@ const MOVES: Catcher = Test("core/replica/src/tests/moving.rs: broken_rules_of_m
 const RETIREMENT: Catcher = Test("core/node/src/metadata_core/tests/cluster/moving.rs: the tests of retirement");
 
 const DIRECTORIES: Catcher = Test("core/node/src/metadata_core/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
-const STEPS: Catcher = Test("core/replica/src/members.rs: a_broken_rule_of_members_is_noticed");
+const STEPS: Catcher = Test("core/replica/src/members/tests.rs: a_broken_rule_of_members_is_noticed");
 const RESTORED: Catcher = Test("core/replica/src/tests/restored.rs: a_broken_rule_of_restored_replicas_is_noticed");
 const COMMITTED: Catcher = Test("storage/src/log/tests/set_aside.rs: a_broken_rule_of_committed_records_is_noticed");
 const JOURNAL: Catcher = Test("storage/src/shared_journal/tests.rs: a_broken_rule_of_the_shared_journal_is_noticed");
