@@ -29,7 +29,7 @@ pub(crate) const SPARE: &str = "next.tmp";
 /// The file that notes how far the log is committed.
 pub(crate) const COMMITTED: &str = "committed";
 
-/// The file that notes where the log begins. Release 0.1.3 would ignore a [`COMMITTED`] that had these notes too.
+/// The file that notes where the log begins. Release 0.1.3 would ignore a `COMMITTED` that had these notes too.
 pub const STARTS: &str = "starts";
 
 /// The second copy of the producer snapshot at the local start of a tiered log.
