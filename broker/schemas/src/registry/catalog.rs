@@ -77,7 +77,7 @@ pub(super) struct Catalog {
     /// Each schema with the versions that have it, of which there is at least one.
     schemas: BTreeMap<SchemaKey, (Arc<StoredSchema>, BTreeSet<VersionKey>)>,
     pub(super) arrivals: BTreeMap<u64, Arc<StoredSchema>>,
-    next_arrival: u64,
+    pub(super) next_arrival: u64,
     guids: BTreeSet<(Uuid, u64)>,
     /// The schemas that reference each version.
     referrers: BTreeMap<VersionKey, BTreeSet<SchemaKey>>,

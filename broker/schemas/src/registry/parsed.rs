@@ -15,7 +15,7 @@ pub(super) struct ParserState {
     /// The bytes of the schemas that are kept.
     pub(super) limit: usize,
     /// The loosest fingerprint and the arrival of each schema below `indexed`.
-    index: BTreeSet<(u128, u64)>,
+    pub(super) index: BTreeSet<(u128, u64)>,
     indexed: u64,
 }
 
@@ -92,8 +92,13 @@ impl ParserState {
         *stored.identity.get_or_init(|| self.get(catalog, stored).ok().map(|schema| schema.identity()))
     }
 
-    /// Adds schemas to the index in the order of their arrival, until about `bytes` of text are parsed.
+    /// Adds schemas to the index in the order of their arrival, until about `bytes` of text are parsed. Drops the
+    /// deleted ones first, if they are the majority.
     pub(super) fn extend_index(&mut self, catalog: &Catalog, mut bytes: usize) {
+        if self.index.len() > 2 * catalog.arrivals.len() {
+            // An older copy of the catalog also lacks the schemas that have arrived since.
+            self.index.retain(|(_, at)| *at >= catalog.next_arrival || catalog.arrivals.contains_key(at));
+        }
         for stored in catalog.arrivals.range(self.indexed..).map(|(_, stored)| stored) {
             if bytes == 0 {
                 return;

@@ -101,6 +101,24 @@ fn a_registration_after_a_start_finds_its_id_without_parsing_all_others() {
 }
 
 #[test]
+fn the_index_drops_deleted_schemas_and_keeps_those_that_an_older_view_lacks() {
+    let mut fixture = Fixture::default();
+    fixture.log.follow(&mut fixture.registry);
+    let older = fixture.registry.view();
+    assert_eq!(fixture.register("kept", record("a")), placed(1, 1));
+    for turn in 0..20 {
+        fixture.register("scratch", record(&format!("f{turn}"))).unwrap();
+        fixture.change(&delete("scratch", None, false)).unwrap();
+        fixture.registry.view().prepare();
+        fixture.change(&delete("scratch", None, true)).unwrap();
+    }
+    older.prepare();
+    let indexed = older.parsed.as_ref().unwrap().lock().unwrap().index.len();
+    assert!((1..=3).contains(&indexed), "{indexed} entries for one schema");
+    assert_eq!(fixture.register("same", record("a")), placed(1, 1));
+}
+
+#[test]
 fn a_lookup_finds_the_forms_that_java_sends() {
     let mut fixture = Fixture::default();
     fixture.register("inner", record("x")).unwrap();
