@@ -35,9 +35,12 @@ _taken_ports: set[int] = set()
 
 
 def free_port() -> int:
-    """Returns a port below the ephemeral range, so that no connection takes it while its broker is down."""
+    """Returns a port below the ephemeral range, so that no connection takes it while its broker is down.
+
+    It is also below the fixed ports of `millrace-bench`, which another check may be using meanwhile.
+    """
     while True:
-        port = random.randrange(10_000, 20_000)
+        port = random.randrange(10_000, 19_000)
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
