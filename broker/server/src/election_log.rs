@@ -103,7 +103,7 @@ impl ReplicationLogger {
     }
 
     /// Compares a replica's consensus counters `before` and `after`, and reports the changes as metrics and log lines.
-    /// `topic` is the name of the partition's topic.
+    /// `topic` is the name of the partition's topic, which is empty once the topic is deleted.
     pub(crate) fn tell(
         &self,
         now: Instant,
@@ -139,7 +139,7 @@ impl ReplicationLogger {
             let why = after.began.map_or("", millrace_raft::ElectionReason::name);
             tracing::info!(topic, partition, epoch, why, ?in_sync, "leadership has begun");
         }
-        if after.leaderships_ended > before.leaderships_ended && self.may_log(Kind::Ended, now) {
+        if after.leaderships_ended > before.leaderships_ended && !topic.is_empty() && self.may_log(Kind::Ended, now) {
             let why = after.ended.map_or("", millrace_raft::ResignReason::name);
             tracing::info!(topic, partition, epoch, why, "leadership has ended");
         }
