@@ -122,7 +122,7 @@ async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -
         return Ok(UndoOutlook::unknown(loss));
     }
     if topic.is_some_and(|topic| topic.tiering.folder.is_none() && topic.tiering.gone_folder == 0) {
-        return Ok(UndoOutlook::impossible(loss, "the topic is not backed up"));
+        return Ok(UndoOutlook::impossible(loss, "the topic has no backup"));
     }
     if !image.membership().supports(Feature::Undo) {
         return Ok(UndoOutlook::impossible(loss, "the cluster's upgrade is not finalized"));
