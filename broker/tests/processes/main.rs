@@ -47,6 +47,7 @@ mod lag;
 mod locks;
 mod login;
 mod lost_markers;
+mod lost_schemas;
 mod majority;
 mod memory;
 mod mistakes;

@@ -107,7 +107,8 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
     assert!(refusal["error_code"] == 42205 && refusal.to_string().contains("adopt promote"), "{refusal}");
 
     send(&here, "POST", "adoption/promote", json!({"all": true, "accept_loss": true}));
-    assert_eq!(register("\"long\""), (200, json!({"id": 2, "version": 2})));
+    // The recopy has deleted a registry whose ids were in the first range.
+    assert_eq!(register("\"long\""), (200, json!({"id": 1_000_002, "version": 2})));
 }
 
 /// Returns the refusal of a recopy between two brokers without a registry, which give `id` to different schemas.

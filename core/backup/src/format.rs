@@ -17,7 +17,7 @@ use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
 use millrace_protocol::crc32c;
 use millrace_tier::{FormatError, Name};
 use millrace_types::acl::Acl;
-use millrace_types::{LeaderEpoch, Offset, Secret, Timestamp};
+use millrace_types::{LeaderEpoch, Offset, SchemaIdRanges, Secret, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -58,6 +58,9 @@ pub struct Backup {
     /// store that may take the name of an earlier one.
     #[serde(default)]
     pub generation: u32,
+    /// The ranges of the ids that schemas have had.
+    #[serde(default, skip_serializing_if = "SchemaIdRanges::is_empty")]
+    pub schema_ids: SchemaIdRanges,
     /// The partitions that are as in an earlier point, or empty.
     #[serde(default)]
     pub left_out: Vec<LeftOut>,
@@ -240,6 +243,7 @@ impl Backup {
             users,
             groups,
             generation: restored.map(|topic| topic.first_generation).fold(numbered, u32::max),
+            schema_ids: image.membership().schema_ids.clone(),
             ..Self::default()
         }
     }

@@ -125,6 +125,8 @@ features! {
     ImportFloor = 4,
     /// A promotion carries the source's transactional ids and open transactions.
     CarriedTransactions = 4,
+    /// The metadata holds the ranges of the ids that schemas have had.
+    SchemaIdRanges = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

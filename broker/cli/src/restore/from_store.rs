@@ -206,6 +206,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -
 fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_begun: bool) -> Result<usize, CliError> {
     let (mut failures, backup) = (Failures::default(), plan.metadata().0.to_owned());
     let backup = if scope.is_whole && plan.is_copy() { copy::hand_over(plan.metadata().1, target)? } else { backup };
+    plan.schema_ids_step().map(|step| target.take(&step)).transpose()?;
     if scope.is_whole {
         failures.keep(target.take(&Step::Settings { backup: backup.clone() }));
     }

@@ -317,6 +317,13 @@ impl Catalog {
         present.max(retired).map_or(0, |key| key.id.max(0))
     }
 
+    /// The lowest id from `least` on that has ever named a schema in any context.
+    pub(super) fn first_id_from(&self, least: Id) -> Option<Id> {
+        let from = SchemaKey { id: least, context: String::new() };
+        let present = self.schemas.range(&from..).next().map(|(key, _)| key.id);
+        present.into_iter().chain(self.retired.range(&from..).next().map(|(key, _)| key.id)).min()
+    }
+
     pub(super) fn version(&self, version_key: &VersionKey) -> Option<Version> {
         let (subject, number) = version_key;
         self.subjects.get(subject)?.get(number).copied()

@@ -12,6 +12,7 @@ mod contract;
 mod delete;
 mod error;
 mod last_values;
+mod leap;
 mod machine;
 mod model;
 mod names;

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use millrace_types::Offset;
 use millrace_types::schema::{Part, SchemaUse, Strategy};
-use millrace_types::{LeaderEpoch, Offset, SKIPPED_EPOCHS, generation_of};
 use serde_json::Value;
 
 use super::access::Access;
 use super::asking::{Asking, CHANGE_BYTES_MAX};
 use super::catalog::{Catalog, StoredSchema, VALUES_MAX, key_size};
 use super::error::{Code, RegistryError};
-use super::model::{Id, SchemaKey};
+use super::model::Id;
 use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::records::{self, Choice};
@@ -24,9 +24,6 @@ const RETIREMENTS_MAX: usize = 100;
 
 /// The estimated bytes of a JSON value in a tree.
 const VALUE_BYTES: usize = 128;
-
-/// The ids that each generation skips.
-const LEAP: Id = 1_000_000;
 
 /// The text that one call of [`View::prepare`] parses.
 const PREPARED_BYTES: usize = 256 << 10;
@@ -160,27 +157,6 @@ impl View {
         let has_version =
             |own: &Arc<StoredSchema>| self.catalog.version_keys(&own.key, DeletedFilter::With).next().is_some();
         self.catalog.arrivals.values().any(has_version)
-    }
-
-    /// Plans the leap of the ids that must precede any change by the leader of `epoch`, if one is due.
-    ///
-    /// A restore or a forced recovery skips many epochs, and may have lost the newest schemas while records with their
-    /// ids survive. Each generation leaps further, so two restores of one copy give different ids.
-    #[must_use]
-    pub fn plan_leap(&self, epoch: LeaderEpoch) -> Option<Plan> {
-        let Self { catalog, position, .. } = self;
-        if i64::from(epoch) - i64::from(position.epoch) < SKIPPED_EPOCHS {
-            return None;
-        }
-        let generations = generation_of(epoch).saturating_sub(generation_of(position.epoch));
-        let leap = Id::try_from(generations).ok()?.saturating_mul(LEAP).max(LEAP / 10);
-        let id = [leap, LEAP / 10].into_iter().find_map(|leap| catalog.highest_id().checked_add(leap))?;
-        Some(Plan {
-            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0)],
-            at: position.offset,
-            answer: Value::Null,
-            growth: None,
-        })
     }
 
     /// Plans to replace the records of old retired ids by their bits, if that is due. This bounds the compacted log.

@@ -8,9 +8,9 @@ use millrace_ask::{EARLIEST, LATEST, RetryBudget};
 use millrace_schemas::registry::{Code, Page, Position, Registry, View};
 
 use super::log::{Fetched, Log};
-use super::memory;
 use super::refusal::Refusal;
 use super::worker::{Round, Worker};
+use super::{id_ranges, memory};
 use crate::caller::Caller;
 use crate::schema_pages;
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(broker: Caller) {
             }
         }
     };
-    futures_util::future::join(follow(&broker), index).await;
+    futures_util::future::join3(follow(&broker), index, id_ranges::watch(&broker)).await;
 }
 
 async fn follow(broker: &Caller) {

@@ -5,6 +5,7 @@
 
 mod decoder;
 mod follow;
+mod id_ranges;
 mod log;
 mod memory;
 mod query;

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::{Failure, RetryBudget};
 use millrace_metadata::membership::Feature;
-use millrace_schemas::registry::{Change, Code, RegistryError};
+use millrace_schemas::registry::{Change, Code, Registry, RegistryError};
+use millrace_types::SchemaIdRanges;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::follow::catch_up;
+use super::id_ranges;
 use super::log::Log;
 use super::memory::require_room;
 use super::query::{self, access, refusal};
@@ -84,10 +86,16 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
         return Err(Refusal::unavailable(format!("broker {me} is no longer its leader")));
     }
     catch_up(caller, worker).await?;
-    let epoch = log.leader.epoch;
-    if !log.is_of_adoption
-        && let Some(leap) = worker.run(move |registry| registry.view().plan_leap(epoch)).await?
-    {
+    let (known, epoch) = (id_ranges::recorded(caller), (!log.is_of_adoption).then_some(log.leader.epoch));
+    let plan_leap = move |registry: &mut Registry| {
+        let view = registry.view();
+        let ranges = view.id_ranges(known, epoch);
+        (view.plan_leap(&ranges, epoch), ranges)
+    };
+    let (leap, mut ranges) = worker.run(plan_leap).await?;
+    // After the leap, the log no longer shows that it has lost its end.
+    id_ranges::record(caller, ranges.clone()).await?;
+    if let Some(leap) = leap.filter(|_| !log.is_mirror) {
         log.append(leap.at, &leap.records).await?;
         catch_up(caller, worker).await?;
     }
@@ -106,6 +114,9 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     }
     let has_written = !plan.records.is_empty();
     if has_written {
+        let id = plan.answer["id"].as_i64().and_then(|id| id.try_into().ok());
+        ranges.used.extend(id.filter(|_| !log.is_mirror).map(SchemaIdRanges::range_of));
+        id_ranges::record(caller, ranges).await?;
         log.append(plan.at, &plan.records).await?;
     }
     Ok(Done { answer: plan.answer, has_written })

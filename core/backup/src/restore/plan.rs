@@ -186,6 +186,13 @@ impl Plan {
         losses
     }
 
+    /// The step that tells the new cluster of the lost one's schema ids, if it had any and the upgrade is finalized.
+    #[must_use]
+    pub fn schema_ids_step(&self) -> Option<Step> {
+        let ranges = self.source.schema_ids.clone();
+        (self.present.can_copy && !ranges.is_empty()).then_some(Step::SchemaIds { ranges })
+    }
+
     /// The step that checks or creates the topic at `index`.
     #[must_use]
     pub fn step(&self, index: usize, dry_run: bool) -> Step {

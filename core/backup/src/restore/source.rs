@@ -10,7 +10,7 @@ use millrace_metadata::tiering::cluster_folder;
 use millrace_mutation::mutation;
 use millrace_tier::restore::{Archive, RestoreError};
 use millrace_tier::{FormatError, ListedObject, Request};
-use millrace_types::{LeaderEpoch, restore_epoch};
+use millrace_types::{LeaderEpoch, SchemaIdRanges, restore_epoch};
 
 use crate::backup_folder::{BackupFolder, taken_at};
 use crate::error::{Error, Result};
@@ -60,6 +60,8 @@ pub struct Source {
     restores: Vec<Restore>,
     pub(super) highest: u32,
     pub(super) nonce: Option<u64>,
+    /// The ranges of schema ids in the newest backup that can be read.
+    pub(super) schema_ids: SchemaIdRanges,
 }
 
 /// The path of the backup or point with the newest metadata in the folder of a cluster.
@@ -78,6 +80,19 @@ fn newest_first(paths: impl Iterator<Item = String>) -> Vec<String> {
     let mut paths: Vec<_> = paths.filter(|path| taken_at(path).is_some()).collect();
     paths.sort_by(|a, b| b.rsplit('/').next().cmp(&a.rsplit('/').next()));
     paths
+}
+
+/// Returns the first of these backups that can be read, with the reasons why the earlier ones cannot.
+fn first_readable(archive: Archive<'_>, paths: Vec<String>) -> Result<(String, Backup, Vec<RestoreError>)> {
+    let mut unread = Vec::new();
+    for path in paths {
+        match archive.decode(path.clone(), None, Backup::decode) {
+            Ok(backup) => return Ok((path, backup, unread)),
+            Err(error @ RestoreError::Store(_)) => return Err(error.into()),
+            Err(error) => unread.push(error),
+        }
+    }
+    Err(unread.into_iter().next().map_or_else(|| Error::Missing("the store has no backup".to_owned()), Error::from))
 }
 
 #[allow(clippy::missing_errors_doc, reason = "each method fails as Error describes")]
@@ -104,19 +119,13 @@ impl Source {
         let mut restores: Vec<_> = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
         let highest = restores.iter().map(|one| one.generation).max().unwrap_or(0);
         restores.retain(|one| !one.is_copy);
-        let newest = || newest_first(points.iter().cloned().chain(backups));
-        let mut unread = Vec::new();
-        for path in chosen.map_or_else(newest, |path| vec![path.to_owned()]) {
-            match archive.decode(path.clone(), None, Backup::decode) {
-                Ok(backup) => {
-                    let (from, into) = (from.to_owned(), cluster_folder(into));
-                    return Ok(Self { path, backup, unread, points, from, into, restores, highest, nonce });
-                }
-                Err(error @ RestoreError::Store(_)) => return Err(error.into()),
-                Err(error) => unread.push(error),
-            }
-        }
-        Err(unread.into_iter().next().map_or_else(|| Error::Missing("the store has no backup".to_owned()), Error::from))
+        let all = newest_first(points.iter().cloned().chain(backups));
+        let (path, backup, unread) = first_readable(archive, chosen.map_or_else(|| all.clone(), |it| vec![it.into()]))?;
+        // The records are newer than a chosen backup, and may carry the ids of later schemas.
+        let newest = chosen.map(|_| first_readable(archive, [all, vec![path.clone()]].concat())).transpose()?;
+        let schema_ids = newest.as_ref().map_or(&backup, |(_, newest, _)| newest).schema_ids.clone();
+        let (from, into) = (from.to_owned(), cluster_folder(into));
+        Ok(Self { path, backup, unread, points, from, into, restores, highest, nonce, schema_ids })
     }
 
     /// Whether the new cluster has begun to take the folders over.

@@ -1,13 +1,13 @@
 //! The steps of `millrace restore --from` that only a broker can take. Each step can be repeated.
 
 use millrace_metadata::config::{REMOTE_STORAGE_ENABLE, derived};
-use millrace_metadata::membership::Feature;
+use millrace_metadata::membership::{Feature, MembershipCommand};
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::tiering::{CopySource, Folder, StoreReport, cluster_folder};
 use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
 use millrace_tier::PartitionPath;
 use millrace_tier::restore::pinned;
-use millrace_types::{generation_above, restore_epoch};
+use millrace_types::{SchemaIdRanges, generation_above, restore_epoch};
 use serde::{Deserialize, Serialize};
 
 use super::copies::{self, Present};
@@ -34,6 +34,11 @@ pub enum Step {
     Begin {
         /// The generation of the restore.
         generation: u32,
+    },
+    /// Keeps the registry from choosing an id that the lost cluster may have given.
+    SchemaIds {
+        /// The ranges in which the lost cluster has had ids.
+        ranges: SchemaIdRanges,
     },
     /// Adds the dynamic settings.
     Settings {
@@ -167,6 +172,10 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
             return read(host, &backup, users).await.map(|_| StepResult::default());
         }
         Step::Begin { generation } => begin(generation),
+        Step::SchemaIds { mut ranges } => {
+            ranges.lose_all();
+            (vec![Command::Membership(MembershipCommand::AddSchemaIds(ranges))], "the ranges of schema ids".to_owned())
+        }
         Step::End => (vec![Command::ReportStore(StoreReport::RestoreEnded)], "all that is to be restored".to_owned()),
         Step::Settings { backup: path } => {
             (settings::configs(&read(host, &path, false).await?.0, &image()), format!("the settings of {path}"))

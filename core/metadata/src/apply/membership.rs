@@ -57,6 +57,7 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
         }
         MembershipChange::ReserveProducerIds => membership.producer_id_ranges += 1,
         MembershipChange::SetSwitches(values) => membership.switches.clone_from(values),
+        MembershipChange::AddSchemaIds(ranges) => membership.schema_ids.add(ranges),
         MembershipChange::Restore(restored) => membership.clone_from(restored),
     }
     Ok(())
@@ -107,10 +108,10 @@ pub(super) fn note_finished_move(image: &mut Image, number: u64) {
 }
 
 /// Remembers the deletion of `_schemas`, since records in other topics may still carry its ids.
+#[mutation(RepeatIdsOfDeletedSchemas)]
 pub(super) fn note_deleted_schemas(image: &mut Image, deleted: &Topic) {
-    if &*deleted.name == SCHEMAS && image.membership.supports(Feature::ClusterSwitches) {
-        let next = &mut Arc::make_mut(&mut image.membership).schemas_generation;
-        *next = Some(next.unwrap_or(0).max(deleted.first_generation) + 1);
+    if &*deleted.name == SCHEMAS && image.membership.supports(Feature::SchemaIdRanges) {
+        Arc::make_mut(&mut image.membership).schema_ids.lose_all();
     }
 }
 

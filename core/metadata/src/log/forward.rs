@@ -48,6 +48,7 @@ impl Log {
         let feature = |command: &Command| match command {
             Command::Membership(MembershipCommand::FinalizeWithout(_)) => Some(Feature::LostBrokers),
             Command::Membership(MembershipCommand::AddWitnesses) => Some(Feature::AutomaticWitnesses),
+            Command::Membership(MembershipCommand::AddSchemaIds(_)) => Some(Feature::SchemaIdRanges),
             Command::Membership(_) => Some(Feature::DynamicMembership),
             Command::Security(_) => Some(Feature::Security),
             Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, SchemaIdRanges};
 use serde::{Deserialize, Serialize};
 
 use super::{Admission, Ended, Founder, Membership, Operation};
@@ -35,6 +35,8 @@ pub enum MembershipChange {
     ReserveProducerIds,
     /// Replaces the cluster's values of the safety switches.
     SetSwitches(BTreeMap<String, String>),
+    /// Adds ranges of schema ids.
+    AddSchemaIds(SchemaIdRanges),
     /// Replaces the whole state. Only snapshots have this change.
     Restore(Box<Membership>),
 }

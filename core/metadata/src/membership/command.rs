@@ -1,6 +1,6 @@
 //! The commands that change membership, and their results.
 
-use millrace_types::{BrokerId, DirectoryId, TopicId};
+use millrace_types::{BrokerId, DirectoryId, SchemaIdRanges, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::OperationKind;
@@ -46,6 +46,8 @@ pub enum MembershipCommand {
     ReserveProducerIds,
     /// Give a witness to partitions that lack one (membership J17).
     AddWitnesses,
+    /// Record ranges of schema ids, besides those that are recorded.
+    AddSchemaIds(SchemaIdRanges),
 }
 
 /// A broker that asks to join.

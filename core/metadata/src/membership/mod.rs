@@ -7,7 +7,7 @@ mod operation;
 
 use std::collections::BTreeMap;
 
-use millrace_types::{BrokerId, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId, SchemaIdRanges};
 use serde::{Deserialize, Serialize};
 
 pub use self::change::MembershipChange;
@@ -47,9 +47,9 @@ pub struct Membership {
     /// The cluster's values of the safety switches, by key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub switches: BTreeMap<String, String>,
-    /// The first generation of the next `_schemas`, if one was deleted. Its ids then leap above those of the old one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub schemas_generation: Option<u32>,
+    /// The ranges of the ids that schemas have had. They outlive `_schemas`.
+    #[serde(skip_serializing_if = "SchemaIdRanges::is_empty")]
+    pub schema_ids: SchemaIdRanges,
     /// The key-value stores that were deleted last, oldest first, each with the first generation of its successor.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deleted_stores: Vec<(String, u32)>,

@@ -40,6 +40,13 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
         MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
         MembershipCommand::Finish(number) => operations::finish(image, number),
         MembershipCommand::AddWitnesses => super::reassignments::add_witnesses(image),
+        MembershipCommand::AddSchemaIds(_) if !image.membership().supports(Feature::SchemaIdRanges) => {
+            let text = "This needs a finalized upgrade: run `millrace cluster finalize`.";
+            CommandPlan::refused(ErrorCode::UnsupportedVersion, text)
+        }
+        MembershipCommand::AddSchemaIds(ranges) => {
+            done((!image.membership().schema_ids.includes(&ranges)).then_some(MembershipChange::AddSchemaIds(ranges)))
+        }
         MembershipCommand::ReserveProducerIds => CommandPlan::new(
             vec![Change::Membership(MembershipChange::ReserveProducerIds)],
             CommandResult::Membership(MembershipResult::Reserved(image.membership().producer_id_ranges)),

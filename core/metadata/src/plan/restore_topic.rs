@@ -128,8 +128,7 @@ pub(super) fn begin_copy(
             changes.push(TieringChange::SetCopy(failed.clone(), None));
         }
         if undo.is_numbered {
-            let used = tiering.generation.max(image.membership().schemas_generation.unwrap_or(0));
-            let used = used.max(image.membership().store_generation(&name));
+            let used = tiering.generation.max(image.membership().store_generation(&name));
             copy.generation = copy.generation.max(used + 1);
             changes.push(TieringChange::SetRestored(copy.generation, tiering.is_restoring));
         }

@@ -101,15 +101,14 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
 }
 
 /// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
-/// had them after its last restore point, and their numbers must not repeat (rule B21). Nor must the ids of
-/// a deleted `_schemas`, or the tokens of a deleted store.
+/// had them after its last restore point, and their numbers must not repeat (rule B21). Nor must the tokens of a
+/// deleted store.
 #[mutation(RepeatNumbersOfLostTopic => planned)]
 pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> CommandPlan {
     let restored = image.tiering().generation;
-    let of_schemas = image.membership().schemas_generation.unwrap_or(0).clamp(restored, MAX_GENERATION.max(restored));
     if let Some(entry) = &mut planned.entry {
         let numbered = entry.changes.iter().filter_map(|change| match change {
-            Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, of_schemas)),
+            Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, restored)),
             Change::CreateTopic(topic) => {
                 // A topic with the name of a deleted store may get its conditions only later.
                 let of_name = image.membership().store_generation(&topic.name).min(MAX_GENERATION);

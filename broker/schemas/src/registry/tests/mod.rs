@@ -5,6 +5,7 @@ mod contexts;
 mod contracts;
 mod imported;
 mod log;
+mod losses;
 mod races;
 mod requests;
 mod sharing;

@@ -1,7 +1,7 @@
 //! Tests of the safety switches, with brokers that start with different files.
 
-use millrace_types::Principal;
 use millrace_types::acl::{Operation, Permission};
+use millrace_types::{Principal, SchemaIdRanges};
 
 use super::tiering::{reloaded, set};
 use super::*;
@@ -135,15 +135,28 @@ fn topics_and_requests_follow_the_switches() {
 }
 
 #[test]
-fn each_new_topic_of_the_registry_begins_in_a_later_generation() {
+fn the_used_schema_ids_are_lost_with_their_topic() {
+    let add = |used: &[u16]| {
+        MembershipCommand::AddSchemaIds(SchemaIdRanges { used: used.iter().copied().collect(), lost: [].into() })
+    };
+    assert!(upgraded(1, "").operate(add(&[3])).is_err());
     let mut cluster = finalized(1, "");
-    for generation in 0..3 {
-        cluster.image = start(&mut cluster, 1, "schema.registry.enable=true");
-        cluster.run(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() });
-        assert_eq!(cluster.image.topic(SCHEMAS).unwrap().first_generation, generation);
-        cluster.image = start(&mut cluster, 1, "schema.registry.enable=false");
+    for (used, lost) in [(&[][..], &[0][..]), (&[3, u16::MAX], &[0, 3]), (&[1], &[0, 1, 3])] {
+        cluster.create_one(topic(SCHEMAS, 1, 1)).unwrap();
+        cluster.operate(add(used)).unwrap();
         cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(SCHEMAS.to_owned())] }));
+        cluster.image = start(&mut cluster, 1, "");
+        assert_eq!(Vec::from_iter(cluster.image.membership().schema_ids.lost.clone()), lost);
     }
+    let before = cluster.image.epoch();
+    cluster.operate(add(&[3])).unwrap();
+    assert_eq!(cluster.image.epoch(), before, "every broker may report the same range");
+}
+
+#[test]
+fn the_ids_of_deleted_schemas_are_noticed() {
+    let rule = (Mutation::RepeatIdsOfDeletedSchemas, the_used_schema_ids_are_lost_with_their_topic as fn());
+    assert_noticed("the_ids_of_deleted_schemas_are_noticed", &[rule]);
 }
 
 /// Creates and deletes a store, with a restart from a snapshot. Returns its first generation.

@@ -14,7 +14,7 @@ use millrace_protocol::conditional::Query;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_replica::{Acks, PartitionAnswer, PartitionOp};
 use millrace_schemas::registry::{self, Change, Draft, Id, Page, Plan, Position, Record, Registry};
-use millrace_types::{BrokerId, Offset, TopicId};
+use millrace_types::{BrokerId, Offset, SchemaIdRanges, TopicId};
 
 use super::Fact;
 use super::client::{Client, Place};
@@ -80,7 +80,9 @@ async fn append(client: &Client, registry: &mut Registry, plan: &Plan) -> Option
 pub(super) async fn register(client: &Client) -> Option<()> {
     let (mut registry, epoch) = (Registry::default(), client.cluster.topics.get(SCHEMAS)?.leaders.first()?.epoch);
     catch_up(client, &mut registry).await?;
-    if let Some(leap) = registry.view().plan_leap(epoch) {
+    // Without recorded ranges, as after a backup of an earlier release, the generation alone must keep the ids apart.
+    let ranges = registry.view().id_ranges(SchemaIdRanges::default(), Some(epoch));
+    if let Some(leap) = registry.view().plan_leap(&ranges, Some(epoch)) {
         append(client, &mut registry, &leap).await?;
     }
     while let Some(schema) = client.next_value().await {

@@ -1,0 +1,75 @@
+//! Tests that the registry chooses no id again after `_schemas` has lost it, however far ahead the id was.
+
+use serde_json::json;
+
+use crate::common::site::Site;
+use crate::common::{Broker, until};
+
+const ON: &[&str] = &["schema.registry.enable=true", "remote.backup.interval.ms=1h"];
+const OFF: &[&str] = &["schema.registry.enable=false", "remote.backup.interval.ms=1h"];
+
+fn schema(size: u8) -> String {
+    json!({"type": "fixed", "name": "f", "size": size}).to_string()
+}
+
+fn register(broker: &Broker, size: u8, id: Option<i64>) -> i64 {
+    let (path, body) = (format!("/registry/subjects/s{size}/versions"), json!({"schema": schema(size), "id": id}));
+    if id.is_some() {
+        let mode = || broker.http("PUT", &format!("/registry/mode/s{size}"), r#"{"mode":"IMPORT"}"#).0 == 200;
+        until("the mode", || mode().then_some(()));
+    }
+    until("an id", || broker.json("POST", &path, &body.to_string()).1["id"].as_i64())
+}
+
+#[test]
+fn imported_ids_stay_unused_after_an_undo_a_deletion_and_a_restore() {
+    let site = Site::new();
+    let broker = site.start("old", ON);
+    assert_eq!(register(&broker, 1, None), 1);
+    site.ok(&broker, "backup create --name one");
+    assert_eq!([register(&broker, 2, Some(1_000_001)), register(&broker, 3, None)], [1_000_001, 1_000_002]);
+    broker.kill();
+
+    let with_registry_off = |line: &str| {
+        let broker = site.start("old", OFF);
+        site.ok(&broker, line);
+        broker.kill();
+        site.start("old", ON)
+    };
+    let broker = with_registry_off("topic restore _schemas --point one --replace");
+    assert_eq!(register(&broker, 4, None), 2_000_002);
+    assert_eq!([register(&broker, 5, Some(5_000_001)), register(&broker, 6, None)], [5_000_001, 5_000_002]);
+    broker.kill();
+
+    let broker = with_registry_off("topic delete _schemas");
+    assert_eq!(register(&broker, 7, None), 3_000_001);
+    // The same import runs again, and leads back into a lost range.
+    assert_eq!([register(&broker, 5, Some(5_000_001)), register(&broker, 8, None)], [5_000_001, 6_000_002]);
+    site.ok(&broker, "backup create");
+    broker.kill();
+
+    // This point knows only the id 1. The restore's generation 2 leads to the second free range.
+    let broker = site.start("new", ON);
+    site.ok(&broker, "restore --from ./store --point one");
+    assert_eq!(register(&broker, 9, None), 7_000_002);
+}
+
+#[test]
+fn moved_ids_stay_unused_although_the_registry_has_only_read_them() {
+    let site = Site::new();
+    let broker = site.start("old", OFF);
+    site.ok(&broker, "topic create _schemas --config cleanup.policy=compact");
+    let key = json!({"keytype": "SCHEMA", "subject": "moved", "version": 1, "magic": 1});
+    let value = json!({"subject": "moved", "version": 1, "id": 1_000_001, "schema": schema(1), "deleted": false});
+    assert_eq!(site.run(&broker, "produce _schemas -k |", &format!("{key}|{value}\n")).0, 0);
+    broker.kill();
+
+    let broker = site.start("old", &ON[..1]);
+    site.ok(&broker, "backup create");
+    site.await_backup("old", r#""used":[1]"#);
+    broker.kill();
+    let broker = site.start("old", OFF);
+    site.ok(&broker, "topic delete _schemas");
+    broker.kill();
+    assert_eq!(register(&site.start("old", ON), 2, None), 2_000_001);
+}
