@@ -1,5 +1,7 @@
 //! Tests that the registry chooses no id again after `_schemas` has lost it, however far ahead the id was.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use crate::common::site::Site;
@@ -21,9 +23,16 @@ fn register(broker: &Broker, size: u8, id: Option<i64>) -> i64 {
     until("an id", || broker.json("POST", &path, &body.to_string()).1["id"].as_i64())
 }
 
+/// Registers a schema, and checks that its id is in none of the `used` ranges of a million ids.
+#[track_caller]
+fn register_apart(broker: &Broker, size: u8, used: &mut BTreeSet<i64>) {
+    let id = register(broker, size, None);
+    assert!(used.insert(id / 1_000_000), "{id} is in one of the ranges {used:?}");
+}
+
 #[test]
 fn imported_ids_stay_unused_after_an_undo_a_deletion_and_a_restore() {
-    let site = Site::new();
+    let (site, mut used) = (Site::new(), BTreeSet::from([0, 1]));
     let broker = site.start("old", ON);
     assert_eq!(register(&broker, 1, None), 1);
     site.ok(&broker, "backup create --name one");
@@ -37,21 +46,34 @@ fn imported_ids_stay_unused_after_an_undo_a_deletion_and_a_restore() {
         site.start("old", ON)
     };
     let broker = with_registry_off("topic restore _schemas --point one --replace");
-    assert_eq!(register(&broker, 4, None), 2_000_002);
+    register_apart(&broker, 4, &mut used);
     assert_eq!([register(&broker, 5, Some(5_000_001)), register(&broker, 6, None)], [5_000_001, 5_000_002]);
+    used.insert(5);
     broker.kill();
 
     let broker = with_registry_off("topic delete _schemas");
-    assert_eq!(register(&broker, 7, None), 3_000_001);
+    register_apart(&broker, 7, &mut used);
     // The same import runs again, and leads back into a lost range.
-    assert_eq!([register(&broker, 5, Some(5_000_001)), register(&broker, 8, None)], [5_000_001, 6_000_002]);
+    register(&broker, 5, Some(5_000_001));
+    register_apart(&broker, 8, &mut used);
     site.ok(&broker, "backup create");
     broker.kill();
 
-    // This point knows only the id 1. The restore's generation 2 leads to the second free range.
     let broker = site.start("new", ON);
+    let step = r#"{"schema_ids": {"ranges": {"used": [9]}}}"#;
+    assert!(broker.http("POST", "/api/v1/restore", step).1.contains("only during a restore"));
     site.ok(&broker, "restore --from ./store --point one");
-    assert_eq!(register(&broker, 9, None), 7_000_002);
+    register_apart(&broker, 9, &mut used);
+}
+
+#[test]
+fn a_directory_from_before_the_first_schema_does_not_begin_at_the_first_id() {
+    let (site, mut used) = (Site::new(), BTreeSet::from([0]));
+    let broker = site.start("old", ON);
+    site.ok(&broker, "topic create orders");
+    broker.kill();
+    std::fs::write(site.path("old").join("restored.json"), "").expect("written");
+    register_apart(&site.start("old", ON), 1, &mut used);
 }
 
 #[test]
@@ -71,5 +93,5 @@ fn moved_ids_stay_unused_although_the_registry_has_only_read_them() {
     let broker = site.start("old", OFF);
     site.ok(&broker, "topic delete _schemas");
     broker.kill();
-    assert_eq!(register(&site.start("old", ON), 2, None), 2_000_001);
+    register_apart(&site.start("old", ON), 2, &mut [0, 1].into());
 }

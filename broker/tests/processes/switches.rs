@@ -99,5 +99,6 @@ fn a_single_broker_switches_off_by_a_line_and_not_by_its_absence() {
     let delete = |broker: Broker| broker.http("DELETE", "/api/v1/topics/_schemas", "").0;
     assert_eq!(delete(start(&[])), 400);
     assert_eq!(delete(start(&["schema.registry.enable=false"])), 204);
-    assert_eq!(register(&start(&[REGISTRY]), "\"long\""), 1_000_001, "records may still have the id 1");
+    let id = register(&start(&[REGISTRY]), "\"long\"");
+    assert_eq!(id.as_i64().map(|id| id / 1_000_000), Some(1), "records may still have the id 1");
 }

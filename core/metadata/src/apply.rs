@@ -11,8 +11,9 @@ mod tiering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, START_BITS, TopicId};
+use millrace_types::{BrokerId, START_BITS, TopicId, restoration_of};
 
+pub(crate) use self::membership::note_lost_schemas;
 use crate::broker::Broker;
 use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
@@ -176,6 +177,11 @@ fn register(image: &mut Image, broker: &Broker) {
         let replaced = |acceptor: &Acceptor| if acceptor.broker == own.broker { own } else { *acceptor };
         image.acceptors = image.acceptors.iter().map(replaced).collect();
     }
+    // Other brokers may be restored too. Then neither `_schemas` nor the metadata shows what they have lost.
+    let restoration = |broker: &Broker| restoration_of(broker.incarnation);
+    if restoration(broker) > image.broker(broker.id).map_or(0, restoration) {
+        note_lost_schemas(image);
+    }
     let process = |broker: &Broker| (broker.directory, broker.incarnation);
     if image.broker(broker.id).map(process) != Some(process(broker)) {
         let next = image.start_of(broker.id).map_or(1, |last| last + 1);
@@ -270,7 +276,9 @@ fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     let topic = image.remove(id).ok_or(ApplyError::NoTopic(id))?;
     Arc::make_mut(&mut image.deleted).record(id);
     adoption::forget(image, &topic);
-    membership::note_deleted_schemas(image, &topic);
+    if &*topic.name == crate::SCHEMAS {
+        note_lost_schemas(image);
+    }
     membership::note_deleted_store(image, &topic);
     if let Some(folder) = &topic.tiering.folder {
         tiering::purge(image, folder);

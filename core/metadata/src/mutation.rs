@@ -157,8 +157,8 @@ pub enum Mutation {
     ReuseFolder,
     /// Tiered storage B21: a topic that a restored cluster creates counts its epochs and tokens from zero.
     RepeatNumbersOfLostTopic,
-    /// Tiered storage B21: a new registry gives the ids of a deleted `_schemas` again.
-    RepeatIdsOfDeletedSchemas,
+    /// Tiered storage B21: the registry gives the ids of a deleted or put-back `_schemas` again.
+    RepeatIdsOfLostSchemas,
     /// Conditional appends C10: a new store gives the tokens of a deleted one again.
     RepeatTokensOfDeletedStore,
     /// Queues Q15: a change that drops jobs or breaks their order needs no force.

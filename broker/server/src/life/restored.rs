@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use millrace_metadata::membership::MembershipCommand;
+use millrace_metadata::{Command, CommandResult};
 use millrace_storage::DataDir;
 use millrace_storage::restored::{self, Evidence};
+use millrace_types::{ErrorCode, SchemaIdRanges};
 
 use super::majority;
 use super::reminder::WarningTimer;
 use crate::config::Config;
 use crate::error::StartError;
+use crate::own_client::metadata::submit;
 use crate::state::ServerState;
 
 /// How often a restored broker checks whether the cluster has registered it.
@@ -34,6 +38,18 @@ pub(super) fn announce(config: &Config, data_dir: &DataDir, is_alone: bool) -> R
     }
     tracing::info!(why = %evidence, "the data directory is restored; the only broker continues from its state");
     Ok(())
+}
+
+/// Records that the only broker's copy may lack the newest schemas. Its registration does not show the restore,
+/// and a copy without `_schemas` has no epochs to skip.
+pub(super) async fn note_lost_schemas(shared: &ServerState, mut ranges: SchemaIdRanges) {
+    ranges.lose_all();
+    match submit(shared, Command::Membership(MembershipCommand::AddSchemaIds(ranges))).await {
+        CommandResult::Failed(error) if error.code != ErrorCode::UnsupportedVersion => {
+            tracing::warn!(cause = error.message, "cannot record the restore, so a new registry may repeat schema ids");
+        }
+        _ => {}
+    }
 }
 
 /// Waits until the cluster has registered the restored broker, which publishes no metadata before that.

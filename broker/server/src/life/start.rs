@@ -27,7 +27,7 @@ use millrace_storage::{
     StorageOptions, StorageThreads,
 };
 use millrace_stores::DataDisk;
-use millrace_types::{Incarnation, TopicPartition};
+use millrace_types::{Incarnation, SchemaIdRanges, TopicPartition};
 
 use super::entering::{self, JoinedDirectory};
 use super::shutdown::RunningBroker;
@@ -80,6 +80,8 @@ pub struct OpenedBroker {
     peer: Option<PeerAddress>,
     /// Whether the data directory is restored, and whether it may be a copy.
     doubts: (bool, bool),
+    /// The ranges of schema ids in the copy from which the only broker continues, if it does.
+    copied_ids: Option<SchemaIdRanges>,
     hold: StoreHold,
 }
 
@@ -126,6 +128,8 @@ impl JoinedBroker {
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
+        let copied_ids =
+            (entered.is_restored && entered.is_alone).then(|| core.image().membership().schema_ids.clone());
         let JoinedDirectory { data_dir, port, contacts, is_copy, .. } = entered;
         let peer = port.as_ref().map(|port| port.address.clone());
         let disk = Arc::clone(data_dir.disk());
@@ -177,7 +181,7 @@ impl JoinedBroker {
         janitor::start(&shared, recorder.handle());
         let peer_address = peer.clone();
         let running = RunningBroker { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address, data_dir };
-        Ok(OpenedBroker { running, listeners, peer, doubts, hold })
+        Ok(OpenedBroker { running, listeners, peer, doubts, copied_ids, hold })
     }
 }
 
@@ -196,8 +200,11 @@ impl OpenedBroker {
 
     /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
     pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (RunningBroker, String) {
-        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), hold } = self;
+        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), copied_ids, hold } = self;
         let shared = &running.shared;
+        if let Some(ranges) = copied_ids {
+            restored::note_lost_schemas(shared, ranges).await;
+        }
         tokio::select! {
             () = led(shared, config, &running.data_dir, is_restored, needs_acceptance, hold) => {}
             () = shared.life.until_expelled() => {}

@@ -7,7 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_ask::{Failure, RetryBudget};
 use millrace_metadata::membership::Feature;
 use millrace_schemas::registry::{Change, Code, Registry, RegistryError};
-use millrace_types::SchemaIdRanges;
+use millrace_types::{Random, SchemaIdRanges};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -87,10 +87,11 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     }
     catch_up(caller, worker).await?;
     let (known, epoch) = (id_ranges::recorded(caller), (!log.is_of_adoption).then_some(log.leader.epoch));
+    let random = Random::seed(&caller.host.random().map(u64::from));
     let plan_leap = move |registry: &mut Registry| {
         let view = registry.view();
         let ranges = view.id_ranges(known, epoch);
-        (view.plan_leap(&ranges, epoch), ranges)
+        (view.plan_leap(&ranges, epoch, random), ranges)
     };
     let (leap, mut ranges) = worker.run(plan_leap).await?;
     // After the leap, the log no longer shows that it has lost its end.

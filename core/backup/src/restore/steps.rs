@@ -173,6 +173,9 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
         }
         Step::Begin { generation } => begin(generation),
         Step::SchemaIds { mut ranges } => {
+            if !host.latest_image().await?.tiering().is_restoring {
+                return Err(refuse("schema ids are marked as lost only during a restore"));
+            }
             ranges.lose_all();
             (vec![Command::Membership(MembershipCommand::AddSchemaIds(ranges))], "the ranges of schema ids".to_owned())
         }

@@ -7,7 +7,6 @@ use millrace_types::BrokerId;
 
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
-use crate::name::SCHEMAS;
 use crate::topic::Topic;
 
 /// How many removed brokers are remembered, so that their data directories can be refused. A broker that has dropped
@@ -107,10 +106,10 @@ pub(super) fn note_finished_move(image: &mut Image, number: u64) {
     }
 }
 
-/// Remembers the deletion of `_schemas`, since records in other topics may still carry its ids.
-#[mutation(RepeatIdsOfDeletedSchemas)]
-pub(super) fn note_deleted_schemas(image: &mut Image, deleted: &Topic) {
-    if &*deleted.name == SCHEMAS && image.membership.supports(Feature::SchemaIdRanges) {
+/// Remembers that the registry may have lost schemas, since records in other topics may still carry their ids.
+#[mutation(RepeatIdsOfLostSchemas)]
+pub(crate) fn note_lost_schemas(image: &mut Image) {
+    if image.membership.supports(Feature::SchemaIdRanges) {
         Arc::make_mut(&mut image.membership).schema_ids.lose_all();
     }
 }

@@ -55,9 +55,11 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
     Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
 }
 
-/// Skips the numbers from which brokers derive producer ids, as far as lost entries may have given them out.
+/// Skips schema ids, and the numbers from which brokers derive producer ids, as far as lost entries may have given them
+/// out.
 #[mutation(ForceRepeatsNumbers)]
 pub(crate) fn skip_numbers(image: &mut Image) {
+    crate::apply::note_lost_schemas(image);
     Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += SKIPPED_NUMBERS);
     // Release 0.1.0 reserves no ranges, and cannot read their count.
     if image.membership().supports(Feature::DynamicMembership) {

@@ -53,7 +53,7 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::HostAsSpelled, Simulator),       // seed 1, permitted
     (Metadata::SecurityBeforeFinalize, METADATA_TESTS),
     (Metadata::InitialUsersAgain, METADATA_TESTS),
-    (Metadata::RepeatIdsOfDeletedSchemas, METADATA_TESTS),
+    (Metadata::RepeatIdsOfLostSchemas, METADATA_TESTS),
     (Metadata::RepeatTokensOfDeletedStore, METADATA_TESTS),
     (Metadata::IgnoreClusterSwitches, Simulator),
     (Metadata::LoosenAgainstDissent, METADATA_TESTS),

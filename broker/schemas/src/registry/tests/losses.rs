@@ -15,6 +15,8 @@ struct Cluster {
     log: Vec<(LeaderEpoch, Record)>,
     epoch: LeaderEpoch,
     ranges: SchemaIdRanges,
+    /// The random part of the next leap.
+    random: u64,
 }
 
 impl Cluster {
@@ -30,7 +32,7 @@ impl Cluster {
     fn change(&mut self, change: &Change) -> Outcome {
         let (view, epoch) = (self.registry().view(), self.epoch);
         self.ranges = view.id_ranges(self.ranges.clone(), Some(epoch));
-        let leap = view.plan_leap(&self.ranges, Some(epoch)).into_iter().flat_map(|leap| leap.records);
+        let leap = view.plan_leap(&self.ranges, Some(epoch), self.random).into_iter().flat_map(|leap| leap.records);
         self.log.extend(leap.map(|record| (epoch, record)));
         let plan = self.registry().view().plan(change, &everything)?;
         self.log.extend(plan.records.into_iter().map(|record| (epoch, record)));
@@ -54,6 +56,8 @@ fn no_id_is_chosen_again_after_any_loss() {
         let (mut given, mut copy, mut generation) = (BTreeSet::new(), Vec::new(), 0);
         for step in 0..40 {
             let (name, kept) = (format!("s{step}"), random.below(cluster.log.len() + 1));
+            // The recorded ranges must suffice, without any luck.
+            cluster.random = [0, 899_999, random.number()][seed as usize % 3];
             match random.below(12) {
                 // Imports lie where leaps would land, and right before the end of a range.
                 0..3 => {
@@ -92,9 +96,10 @@ fn restores_of_one_copy_that_know_nothing_of_each_other_choose_different_ids() {
     let mut copy = Cluster::default();
     assert_eq!(copy.register("a", None), Ok(1));
     copy.ranges.used.insert(1);
-    let next = |epoch| Cluster { epoch, ..copy.clone() }.register("b", None).unwrap();
-    assert_eq!([1, 2].map(first_epoch).map(next), [2_000_002, 3_000_002]);
-    assert_eq!([1_023, 1_024, 1_025, 2_047].map(next), [2, 2_100_002, 2_100_802, 2_918_402]);
+    let next = |(epoch, random)| Cluster { epoch, random, ..copy.clone() }.register("b", None).unwrap();
+    let (first, second) = (first_epoch(1), first_epoch(2));
+    assert_eq!([(first, 0), (first, 899_999), (second, 900_000)].map(next), [2_000_002, 2_900_001, 3_000_002]);
+    assert_eq!([(1_023, 5), (1_024, 5), (1_024, 70_000)].map(next), [2, 2_000_007, 2_070_002]);
 }
 
 #[test]

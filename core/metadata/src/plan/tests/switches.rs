@@ -1,7 +1,7 @@
 //! Tests of the safety switches, with brokers that start with different files.
 
 use millrace_types::acl::{Operation, Permission};
-use millrace_types::{Principal, SchemaIdRanges};
+use millrace_types::{Principal, START_BITS, SchemaIdRanges};
 
 use super::tiering::{reloaded, set};
 use super::*;
@@ -154,8 +154,23 @@ fn the_used_schema_ids_are_lost_with_their_topic() {
 }
 
 #[test]
+fn the_used_schema_ids_are_lost_when_a_broker_is_restored_or_entries_are_given_up() {
+    let mut cluster = finalized(1, "");
+    let register = |cluster: &mut Cluster, incarnation| {
+        let known = cluster.image.brokers().values().next().unwrap().clone();
+        cluster.run(Command::RegisterBroker(Broker { incarnation, ..known }));
+        cluster.image.membership().schema_ids.lost.len()
+    };
+    assert_eq!([9, 1 << START_BITS].map(|incarnation| register(&mut cluster, incarnation)), [0, 1]);
+    cluster.operate(MembershipCommand::AddSchemaIds(SchemaIdRanges { used: [4].into(), lost: [].into() })).unwrap();
+    assert_eq!(register(&mut cluster, (1 << START_BITS) + 1), 1, "a restart loses nothing");
+    crate::record::skip_numbers(&mut cluster.image);
+    assert_eq!(cluster.image.membership().schema_ids.lost, [0, 4].into());
+}
+
+#[test]
 fn the_ids_of_deleted_schemas_are_noticed() {
-    let rule = (Mutation::RepeatIdsOfDeletedSchemas, the_used_schema_ids_are_lost_with_their_topic as fn());
+    let rule = (Mutation::RepeatIdsOfLostSchemas, the_used_schema_ids_are_lost_with_their_topic as fn());
     assert_noticed("the_ids_of_deleted_schemas_are_noticed", &[rule]);
 }
 
