@@ -145,7 +145,7 @@ def page(options: argparse.Namespace) -> str:
         refused("(?i)permission ALTER", here.run, "adopt", "promote", "--all", "--fence")
         follow("Promote", here, kafka)
         refused("AUTHORIZATION_FAILED", write, shop, "orders", 1)
-        assert here.http("POST", "/registry/subjects/later-value/versions", {"schema": '"int"'})[1]["id"] == 42
+        assert here.http("POST", "/registry/subjects/later-value/versions", {"schema": '"int"'})[1]["id"] > 1_000_000
         go_back(here, kafka, shop, unread)
         follow("End", here, kafka)
         assert not status(here)["link"]

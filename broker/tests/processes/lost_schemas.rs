@@ -95,3 +95,18 @@ fn moved_ids_stay_unused_although_the_registry_has_only_read_them() {
     broker.kill();
     register_apart(&site.start("old", ON), 2, &mut [0, 1].into());
 }
+
+#[test]
+fn an_id_that_the_source_gave_after_the_last_copy_stays_unused_after_the_promotion() {
+    let site = Site::new();
+    let (source, here) = (site.start("source", ON), site.start("here", ON));
+    assert_eq!(register(&source, 1, None), 1);
+    site.ok(&here, &format!("adopt --from {}", source.address));
+    until("the copy", || (here.http("GET", "/registry/schemas/ids/1", "").0 == 200).then_some(()));
+    here.kill();
+    assert_eq!(register(&source, 2, None), 2);
+    source.kill();
+    let here = site.start("here", ON);
+    site.ok(&here, "adopt promote --all --accept-loss");
+    register_apart(&here, 3, &mut [0].into());
+}

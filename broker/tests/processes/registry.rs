@@ -107,7 +107,7 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
     assert!(refusal["error_code"] == 42205 && refusal.to_string().contains("adopt promote"), "{refusal}");
 
     send(&here, "POST", "adoption/promote", json!({"all": true, "accept_loss": true}));
-    // The recopy has deleted a registry whose ids were in the first range.
+    // The source, and the registry that the recopy has deleted, may have given out further ids.
     let (_, next) = register("\"long\"");
     assert_eq!((next["id"].as_i64().map(|id| id / 1_000_000), &next["version"]), (Some(1), &json!(2)), "{next}");
 }

@@ -19,7 +19,7 @@ impl View {
     pub fn id_ranges(&self, mut recorded: SchemaIdRanges, epoch: Option<LeaderEpoch>) -> SchemaIdRanges {
         let next = |id: &Id| self.catalog.first_id_from((id / RANGE + 1).checked_mul(RANGE)?);
         recorded.used.extend(std::iter::successors(self.catalog.first_id_from(1), next).map(SchemaIdRanges::range_of));
-        if self.skipped_generations(epoch).is_some() {
+        if epoch.and_then(|epoch| self.skipped_generations(epoch)).is_some() {
             recorded.lose_all();
         }
         recorded
@@ -31,11 +31,11 @@ impl View {
     /// Metadata from an old copy lacks the newest ranges. The `random` part of the leap makes it unlikely to end at the
     /// ids in them, or where another restore of that copy has ended.
     #[must_use]
-    pub fn plan_leap(&self, ranges: &SchemaIdRanges, epoch: Option<LeaderEpoch>, random: u64) -> Option<Plan> {
+    pub fn plan_leap(&self, ranges: &SchemaIdRanges, epoch: LeaderEpoch, random: u64) -> Option<Plan> {
         let highest = self.catalog.highest_id();
         let range_after = |id: Id| id.checked_add(1).map(SchemaIdRanges::range_of);
         let is_next_lost = ranges.lost.contains(&range_after(highest)?);
-        let count = self.skipped_generations(epoch).or(is_next_lost.then_some(0))?.max(1);
+        let count = self.skipped_generations(epoch).or_else(|| is_next_lost.then_some(0))?.max(1);
         // A lost range does not count towards the leap, so two generations end at different ids.
         let land = |count: u32| {
             let length = u64::from(count) * u64::from(RANGE.unsigned_abs()) + random % SPREAD;
@@ -55,9 +55,9 @@ impl View {
 
     /// The generations between the last record and `epoch`, if many epochs lie between them. A restore, a forced recovery
     /// and a repair skip that many, and may have lost the newest schemas.
-    fn skipped_generations(&self, epoch: Option<LeaderEpoch>) -> Option<u32> {
+    fn skipped_generations(&self, epoch: LeaderEpoch) -> Option<u32> {
         let last = self.position.epoch;
-        let epoch = epoch.filter(|epoch| i64::from(*epoch) - i64::from(last) >= SKIPPED_EPOCHS)?;
-        Some(generation_of(epoch).saturating_sub(generation_of(last)))
+        let has_skipped = i64::from(epoch) - i64::from(last) >= SKIPPED_EPOCHS;
+        has_skipped.then(|| generation_of(epoch).saturating_sub(generation_of(last)))
     }
 }

@@ -1,11 +1,15 @@
-//! Records the ranges of the registry's ids in the cluster's metadata (`docs/internals/registry.md`, "Lost ids").
+//! Records the ranges of the registry's ids in the cluster's metadata, and leaps over lost ones
+//! (`docs/internals/registry.md`, "Lost ids").
 
 use std::time::Duration;
 
 use millrace_metadata::membership::{Feature, MembershipCommand};
 use millrace_metadata::{Command, CommandResult};
-use millrace_types::SchemaIdRanges;
+use millrace_schemas::registry::Registry;
+use millrace_types::{Random, SchemaIdRanges};
 
+use super::follow::catch_up;
+use super::log::Log;
 use super::refusal::Refusal;
 use super::worker::Worker;
 use crate::caller::Caller;
@@ -13,7 +17,7 @@ use crate::caller::Caller;
 /// The time between two looks for ids that no change has recorded.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) fn recorded(caller: &Caller) -> SchemaIdRanges {
+fn recorded(caller: &Caller) -> SchemaIdRanges {
     caller.node.directory.image().membership().schema_ids.clone()
 }
 
@@ -29,6 +33,29 @@ pub(super) async fn record(caller: &Caller, ranges: SchemaIdRanges) -> Result<()
         }
         _ => Ok(()),
     }
+}
+
+/// Lets the ids leap if the log may have lost some, and returns the ranges. The caller leads `log`, and has caught up.
+pub(super) async fn leap(caller: &Caller, worker: Worker<'_>, log: &Log) -> Result<SchemaIdRanges, Refusal> {
+    let (known, epoch, cut) = (recorded(caller), log.leader.epoch, log.cut()?);
+    let random = Random::seed(&caller.host.random().map(u64::from));
+    let plan = move |registry: &mut Registry| {
+        let view = registry.view();
+        let mut ranges = view.id_ranges(known, Some(epoch));
+        // The source of a promoted mirror may have given out later ids.
+        if cut.is_some_and(|cut| registry.position().offset <= cut) {
+            ranges.lose_all();
+        }
+        (view.plan_leap(&ranges, epoch, random), ranges)
+    };
+    let (leap, ranges) = worker.run(plan).await?;
+    // After the leap, the log no longer shows that it has lost its end.
+    record(caller, ranges.clone()).await?;
+    if let Some(leap) = leap {
+        log.append(leap.at, &leap.records).await?;
+        catch_up(caller, worker).await?;
+    }
+    Ok(ranges)
 }
 
 /// Records the ids that came from a mirror, a moved log or an earlier release, for as long as the broker runs.

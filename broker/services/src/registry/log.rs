@@ -9,7 +9,7 @@ use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_schemas::registry::{Code, Position, Record};
 use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
-use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition, generation_of};
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::refusal::Refusal;
 use crate::adoption::{AdoptionQuery, gather};
@@ -26,8 +26,7 @@ pub(super) struct Log {
     pub(super) topic: TopicId,
     pub(super) leader: Leader,
     pub(super) is_mirror: bool,
-    /// Whether the leader's generation is that of an adoption, which has skipped epochs but lost nothing.
-    pub(super) is_of_adoption: bool,
+    is_promoted: bool,
 }
 
 /// The outcome of a fetch.
@@ -92,10 +91,17 @@ impl Log {
         let leader = leader.ok_or_else(|| Refusal::unavailable("it has no leader"))?;
         let topic_id = directory.image().topic_by_id(topic).map_or(topic, |known| known.public_id()).0;
         let leader = Leader { broker: leader.broker, epoch: leader.epoch, topic_id };
-        let is_of_adoption = known
-            .as_ref()
-            .is_some_and(|topic| topic.adopted.is_some() && topic.first_generation == generation_of(leader.epoch));
-        Ok(Self { broker: caller.as_broker(), topic, leader, is_mirror: mirror.is_some(), is_of_adoption })
+        let is_promoted = mirror.is_none() && known.as_ref().is_some_and(|topic| topic.adopted.is_some());
+        Ok(Self { broker: caller.as_broker(), topic, leader, is_mirror: mirror.is_some(), is_promoted })
+    }
+
+    /// Returns the end of the source's records, if the topic is a promoted mirror. Only its leader may ask.
+    pub(super) fn cut(&self) -> Result<Option<Offset>, Refusal> {
+        let own = self.broker.node.directory.partition(&TopicPartition::new(self.topic, 0));
+        match own.and_then(|view| view.cut()) {
+            None if self.is_promoted => Err(Refusal::unavailable("its promotion is not complete")),
+            cut => Ok(cut),
+        }
     }
 
     /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::{Failure, RetryBudget};
 use millrace_metadata::membership::Feature;
-use millrace_schemas::registry::{Change, Code, Registry, RegistryError};
-use millrace_types::{Random, SchemaIdRanges};
+use millrace_schemas::registry::{Change, Code, RegistryError};
+use millrace_types::SchemaIdRanges;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -86,22 +86,10 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
         return Err(Refusal::unavailable(format!("broker {me} is no longer its leader")));
     }
     catch_up(caller, worker).await?;
-    let (known, epoch) = (id_ranges::recorded(caller), (!log.is_of_adoption).then_some(log.leader.epoch));
-    let random = Random::seed(&caller.host.random().map(u64::from));
-    let plan_leap = move |registry: &mut Registry| {
-        let view = registry.view();
-        let ranges = view.id_ranges(known, epoch);
-        (view.plan_leap(&ranges, epoch, random), ranges)
-    };
-    let (leap, mut ranges) = worker.run(plan_leap).await?;
-    // After the leap, the log no longer shows that it has lost its end.
-    id_ranges::record(caller, ranges.clone()).await?;
-    if let Some(leap) = leap.filter(|_| !log.is_mirror) {
-        log.append(leap.at, &leap.records).await?;
-        catch_up(caller, worker).await?;
-    }
+    // A log that takes no writes must still confirm the schemas that it has.
+    let leapt = id_ranges::leap(caller, worker, &log).await;
     // An earlier release ignores the bits, and would let an import give a folded id to another schema.
-    if !log.is_mirror && caller.node.directory.image().membership().supports(Feature::SlowJobs) {
+    if leapt.is_ok() && !log.is_mirror && caller.node.directory.image().membership().supports(Feature::SlowJobs) {
         while let Some(fold) = worker.run(|registry| registry.view().plan_fold()).await? {
             log.append(fold.at, &fold.records).await?;
             catch_up(caller, worker).await?;
@@ -115,6 +103,7 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     }
     let has_written = !plan.records.is_empty();
     if has_written {
+        let mut ranges = leapt?;
         let id = plan.answer["id"].as_i64().and_then(|id| id.try_into().ok());
         ranges.used.extend(id.filter(|_| !log.is_mirror).map(SchemaIdRanges::range_of));
         id_ranges::record(caller, ranges).await?;

@@ -32,7 +32,7 @@ impl Cluster {
     fn change(&mut self, change: &Change) -> Outcome {
         let (view, epoch) = (self.registry().view(), self.epoch);
         self.ranges = view.id_ranges(self.ranges.clone(), Some(epoch));
-        let leap = view.plan_leap(&self.ranges, Some(epoch), self.random).into_iter().flat_map(|leap| leap.records);
+        let leap = view.plan_leap(&self.ranges, epoch, self.random).into_iter().flat_map(|leap| leap.records);
         self.log.extend(leap.map(|record| (epoch, record)));
         let plan = self.registry().view().plan(change, &everything)?;
         self.log.extend(plan.records.into_iter().map(|record| (epoch, record)));

@@ -82,7 +82,7 @@ pub(super) async fn register(client: &Client) -> Option<()> {
     catch_up(client, &mut registry).await?;
     // Without recorded ranges, as after a backup of an earlier release, the generation alone must keep the ids apart.
     let ranges = registry.view().id_ranges(SchemaIdRanges::default(), Some(epoch));
-    if let Some(leap) = registry.view().plan_leap(&ranges, Some(epoch), 0) {
+    if let Some(leap) = registry.view().plan_leap(&ranges, epoch, 0) {
         append(client, &mut registry, &leap).await?;
     }
     while let Some(schema) = client.next_value().await {
