@@ -28,7 +28,11 @@ impl RemoteStore for Hanging {
 
 fn hanging(timeout: Duration) -> (StoreThreads, Receiver<()>, Sender<()>) {
     let ((start, started), (hold, held)) = (bounded(99), bounded(0));
-    (StoreThreads::new(Some(Arc::new(Hanging(start, held))), timeout, Clock::start()), started, hold)
+    (
+        StoreThreads::new(Some(Arc::new(Hanging(start, held))), timeout, Duration::from_millis(500), Clock::start()),
+        started,
+        hold,
+    )
 }
 
 fn call(lane: Lane, outcomes: &Sender<Outcome>, next: Vec<Call>) -> Call {
@@ -75,6 +79,23 @@ fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
 
     threads.release_changes();
     (0..BOUND).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Ok(Response::Done))));
+}
+
+#[test]
+fn the_threads_of_a_burst_end_although_single_calls_keep_arriving() {
+    let ((threads, started, hold), (sender, outcomes)) = (hanging(TIMEOUT), bounded(9));
+    for _ in 0..4 {
+        threads.call(call(Lane::Upload, &sender, vec![]));
+        started.recv_timeout(TIMEOUT).unwrap();
+    }
+    assert_eq!(threads.count(), 4);
+    drop((started, hold));
+    (0..4).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Ok(Response::Done))));
+    millrace_kit::until("one thread", || {
+        threads.call(call(Lane::Upload, &sender, vec![]));
+        assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Ok(Response::Done)));
+        (threads.count() <= 1).then_some(())
+    });
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::{fmt, io};
 
 use millrace_stores::{DataDisk, OpenError, RemoteStore, StoreOptions};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
+use millrace_types::Instant;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::queue::{BOUND, OutcomeCallback, Queue};
@@ -19,7 +20,7 @@ use crate::metrics::{self as meters, store};
 /// The name and the most threads of each lane. With 30 ms for a get of 4 MiB, 16 readers move 2 GiB in a second.
 /// The allocator keeps about 2 MiB for each thread, which counts against `remote.cache.bytes`.
 const LANES: [(&str, usize); 4] = [("upload", 4), ("control", 16), ("read", 16), ("delete", 8)];
-/// The time without a call after which a thread ends.
+/// How long a lane keeps threads that it does not need.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause between two looks of the watch.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,6 +31,7 @@ pub struct StoreThreads(Arc<Shared>);
 struct Shared {
     store: Option<Arc<dyn RemoteStore>>,
     timeout: Duration,
+    idle_timeout: Duration,
     clock: Clock,
     state: Mutex<State>,
     /// Wakes an idle thread of each lane.
@@ -42,6 +44,8 @@ struct Shared {
 struct State {
     queues: [Queue; LANES.len()],
     threads: [usize; LANES.len()],
+    /// When each lane last had a call for every thread.
+    all_needed_at: [Instant; LANES.len()],
     /// The puts and deletions that wait for [`StoreThreads::release_changes`]. `None` if they need not wait.
     held: Option<Vec<Call>>,
     has_watch: bool,
@@ -56,12 +60,17 @@ impl StoreThreads {
         clock: Clock,
     ) -> Result<Self, OpenError> {
         let store = options.map(|options| millrace_stores::open_beside(options, data)).transpose()?;
-        Ok(Self::new(store, options.map_or(IDLE_TIMEOUT, |options| options.timeout), clock))
+        Ok(Self::new(store, options.map_or(IDLE_TIMEOUT, |options| options.timeout), IDLE_TIMEOUT, clock))
     }
 
-    pub(super) fn new(store: Option<Arc<dyn RemoteStore>>, timeout: Duration, clock: Clock) -> Self {
+    pub(super) fn new(
+        store: Option<Arc<dyn RemoteStore>>,
+        timeout: Duration,
+        idle_timeout: Duration,
+        clock: Clock,
+    ) -> Self {
         let (state, arrived, stopped) = Default::default();
-        Self(Arc::new(Shared { store, timeout, clock, state, arrived, stopped }))
+        Self(Arc::new(Shared { store, timeout, idle_timeout, clock, state, arrived, stopped }))
     }
 
     /// Queues `call`, from any thread of the broker. If that is impossible, it fails before this returns.
@@ -83,6 +92,11 @@ impl StoreThreads {
     pub(crate) fn release_changes(&self) {
         let held = self.0.state.lock().held.take();
         self.0.submit(held.unwrap_or_default());
+    }
+
+    #[cfg(test)]
+    pub(super) fn count(&self) -> usize {
+        self.0.state.lock().threads.iter().sum()
     }
 
     /// Drops all calls, present and future, without an outcome.
@@ -153,7 +167,11 @@ impl Shared {
             state.has_watch = true;
         }
         let ((name, most), queue) = (LANES[lane], &state.queues[lane]);
-        if state.threads[lane] < most.min(queue.waiting() + queue.running() + 1) {
+        let needed = most.min(queue.waiting() + queue.running() + 1);
+        if state.threads[lane] <= needed {
+            state.all_needed_at[lane] = self.clock.instant();
+        }
+        if state.threads[lane] < needed {
             let shared = Arc::clone(self);
             meters::spawn(&format!("store-{name}"), move || shared.work(lane))?;
             state.threads[lane] += 1;
@@ -166,11 +184,12 @@ impl Shared {
         while !state.is_stopped {
             let begun = self.clock.instant();
             let Some((ticket, request, progress)) = state.queues[lane].begin(begun, self.timeout) else {
-                if self.arrived[lane].wait_for(&mut state, IDLE_TIMEOUT).timed_out()
-                    && state.queues[lane].waiting() == 0
-                {
+                // Calls wake the idle threads in turn, so a thread's own idle time would stay short in a trickle of calls.
+                let left = self.idle_timeout.saturating_sub(begun.since(state.all_needed_at[lane]));
+                if left.is_zero() {
                     break;
                 }
+                self.arrived[lane].wait_for(&mut state, left);
                 continue;
             };
             MutexGuard::unlocked(&mut state, || {
