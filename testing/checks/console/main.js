@@ -1,6 +1,6 @@
 // Checks the web console in Chromium, on three real brokers. See docs/operating/console.md.
 
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -29,6 +29,15 @@ const modes = ["open", "secured"].filter((mode) => mode === (options.only ?? (op
 if (positionals.length !== 1 || modes.length === 0) {
   console.error(USAGE);
   process.exit(2);
+}
+
+// Chromium cancels its requests when any network interface changes, as those of `histories` and of Docker do. So the
+// check starts again in a network of its own, if this user may create one.
+const isolated = (command, rest) =>
+  spawnSync("unshare", ["--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", ...command], rest).status;
+if (!process.env.CHECK_IS_ISOLATED && isolated(["true"]) === 0) {
+  const env = { ...process.env, CHECK_IS_ISOLATED: "1" };
+  process.exit(isolated(process.argv, { env, stdio: "inherit" }) ?? 1);
 }
 
 const healthy = (cluster) =>

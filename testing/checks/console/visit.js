@@ -38,6 +38,10 @@ export class Visit {
     page.on("pageerror", (error) => faults.push(error.stack));
     page.on("dialog", (dialog) => faults.push(`a script has opened ${dialog.type()}`) && dialog.dismiss());
     page.on("request", (one) => new URL(one.url()).origin !== url && faults.push(`a request to ${one.url()}`));
+    // Without one of its modules, the console stays blank.
+    page.on("requestfailed", (one) => {
+      if (one.resourceType() === "script") console.log(`${one.url()} did not load: ${one.failure().errorText}`);
+    });
     await page.exposeFunction("fault", (text) => faults.push(text));
     await page.addInitScript(observe);
     if (source) await page.route(({ pathname }) => /^\/($|console)/.test(pathname), fromSource);
