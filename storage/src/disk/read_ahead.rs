@@ -61,13 +61,12 @@ impl ReadAhead {
     }
 }
 
-/// Loads the end of `file` from `position` on by a copy, if it is as short as that of an idle log. A fault on one of its
-/// mapped pages would make the kernel read up to megabytes before `position` too. The scan that follows reports errors.
-pub(crate) fn load_short_end(file: &FileRef, position: u64) {
+/// Loads and returns the end of `file` from `position` on, if it is as short as that of an idle log. It is copied, since
+/// a fault on a mapped page would make the kernel read up to megabytes before `position` too. The scan that follows
+/// reports errors.
+pub(crate) fn load_short_end(file: &FileRef, position: u64) -> Option<Bytes> {
     const SHORT: u64 = 2 << 20;
-    if file.len().saturating_sub(position) <= SHORT {
-        let _only_for_the_page_cache = file.copy(position..file.len());
-    }
+    (file.len().saturating_sub(position) <= SHORT).then(|| file.copy(position..file.len()).ok())?
 }
 
 /// Returns the bytes of `range`, as far as `file` has them. Pages that the device cannot read are zeros.

@@ -17,9 +17,6 @@ use crate::index::{Index, Summary, decode_index_file};
 use crate::producer_state::read_snapshot;
 use crate::segment::{Content, FileKind, Segment, file_name, read_whole};
 
-/// At most this many bytes behind a recovery point are copied to see that they are zeros. An idle log has no more.
-const COPY_MAX: u64 = 2 << 20;
-
 impl OpeningLog<'_> {
     /// Fills the empty `segment` from its recovery point and the batches behind that. `whole` has the parameters for a
     /// scan of all of its file. Returns `None`, and leaves the segment empty, if that scan is needed.
@@ -90,7 +87,7 @@ impl OpeningLog<'_> {
     #[mutation(TrustLoneSnapshot)]
     pub(super) fn doubt_snapshots(&mut self, segment: &Segment) {
         let from = segment.content().read().added_from();
-        let can_replay = || from == 0 || self.has_producers(from);
+        let can_replay = || from == 0 || self.point == Some((segment.base(), from)) || self.has_producers(from);
         if segment.next() > from && segment.used() >= self.config.least_point_bytes() && can_replay() {
             self.replayed.push(from + 1..=segment.next());
         }
@@ -104,10 +101,14 @@ impl OpeningLog<'_> {
         let (position, offset) = if is_flushed { (segment.used(), point) } else { segment.floor_of(self.flushed()) };
         let position = usize::try_from(position).unwrap_or(usize::MAX);
         let epoch = segment.content().read().epoch_at(offset);
-        if is_flushed && point < whole.upto && has_only_zeros(file, segment.used(), whole.whole_tail) {
-            return Ok(Scan { position, next: point, epoch, scanned: 0, bad: None });
+        let may_end = is_flushed && point < whole.upto;
+        let ends_here = Scan { position, next: point, epoch, scanned: 0, bad: None };
+        if may_end && !whole.whole_tail && has_no_header(file, segment.used()) {
+            return Ok(ends_here);
         }
-        load_short_end(file, position as u64);
+        if load_short_end(file, position as u64).is_some_and(|rest| may_end && is_zero(&rest)) {
+            return Ok(ends_here);
+        }
         let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
         Ok(scan_from(&bytes, position, ScanParameters { offset, epoch, ..whole }, |header| {
             if header.base_offset >= point {
@@ -117,10 +118,7 @@ impl OpeningLog<'_> {
     }
 }
 
-/// Whether the file has no batch at `position`, and with `whole_tail` no other bytes behind it either. It is false if
-/// that takes a scan to tell.
-fn has_only_zeros(file: &FileRef, position: u64, whole_tail: bool) -> bool {
-    let rest = file.len() - position;
-    let len = if whole_tail { rest } else { rest.min(HEADER_LEN as u64) };
-    len <= COPY_MAX && file.copy(position..position + len).is_ok_and(|bytes| is_zero(&bytes))
+/// Whether the file has zeros in place of a batch's header at `position`.
+fn has_no_header(file: &FileRef, position: u64) -> bool {
+    file.copy(position..file.len().min(position + HEADER_LEN as u64)).is_ok_and(|bytes| is_zero(&bytes))
 }
