@@ -234,6 +234,8 @@ pub enum Mutation {
     PointBeforeFlush,
     /// A truncation leaves a recovery point above the new end of the log (rule W13).
     KeepTruncatedPoint,
+    /// An idle log does not repeat a recovery point, or a return of space, that was skipped or has failed (rule W13).
+    NoUpkeepRetry,
     /// An offline repair replaces a segment without a copy of it (rule W12).
     RepairWithoutOriginals,
     /// An offline repair leaves a transaction open whose marker may be lost (rule W12).

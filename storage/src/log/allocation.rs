@@ -51,6 +51,8 @@ pub(super) struct Room {
     is_refused: AtomicBool,
     /// Whether the log has got no spare file. It asks again after its next upkeep.
     lacks_spare: AtomicBool,
+    /// Whether the removal of a spare file has failed.
+    has_stray_spare: AtomicBool,
     /// Keeps a job from shrinking the active segment's file during an append. The append holds it from its space check
     /// to the end of its write.
     appending: Mutex<()>,
@@ -70,6 +72,7 @@ impl Room {
             step: AtomicU64::new(step),
             is_refused: AtomicBool::new(false),
             lacks_spare: AtomicBool::new(false),
+            has_stray_spare: AtomicBool::new(false),
             appending: Mutex::new(()),
         }
     }
@@ -119,19 +122,26 @@ impl Room {
     }
 
     /// Shrinks the file of the active segment to `kept` bytes more than its content.
-    fn shrink(&self, segment: &Arc<Segment>, kept: u64) {
+    fn shrink(&self, segment: &Arc<Segment>, kept: u64) -> Result<(), DiskError> {
         let _appending = self.lock();
         if segment.is_sealed() {
-            return;
-        }
-        let used = segment.used();
-        match segment.shrink_file((used + kept).next_multiple_of(PAGE)) {
-            Ok(len) => self.account.set_active(len.saturating_sub(used)),
-            // The log may have been deleted since.
-            Err(error) if error.is_not_found() => {}
-            Err(error) => tracing::warn!(%error, "cannot free the unused space of a segment"),
+            return Ok(());
         }
         self.step.fetch_min(kept, Relaxed);
+        let used = segment.used();
+        match segment.shrink_file((used + kept).next_multiple_of(PAGE)) {
+            // The log may have been deleted since.
+            Err(error) if error.is_not_found() => {}
+            len => self.account.set_active(len?.saturating_sub(used)),
+        }
+        Ok(())
+    }
+
+    /// Removes the unused spare file. The log's upkeep repeats that after a failure.
+    pub(super) fn remove_spare(&self, home: &SegmentDirectory) -> Result<(), DiskError> {
+        let removed = home.disk.remove_if_there(&home.dir.join(SPARE));
+        self.has_stray_spare.store(removed.is_err(), Relaxed);
+        removed
     }
 }
 
@@ -164,20 +174,7 @@ impl Allocation {
     }
 }
 
-/// Removes the unused spare file.
-pub(super) fn remove_spare(home: &SegmentDirectory) {
-    if let Err(error) = home.disk.remove_if_there(&home.dir.join(SPARE)) {
-        tracing::warn!(%error, "cannot remove a spare segment file; it stays until the next start");
-    }
-}
-
 impl Log {
-    /// The bytes that the log has allocated ahead of its appends. While it is busy, this lags by up to 256 KiB.
-    #[must_use]
-    pub fn space_ahead(&self) -> u64 {
-        self.ahead.room.account.bytes()
-    }
-
     /// Counts the unused end of the active segment's file against the budget, if it has changed by `least` bytes.
     pub(super) fn count_unused(&self, least: u64) {
         let len = if self.active.is_created() { self.active.file().map_or(0, |file| file.len()) } else { 0 };
@@ -213,7 +210,12 @@ impl Log {
     pub(super) fn is_generous(&self) -> bool {
         let kept = self.active.kept_len().saturating_sub(self.active.used());
         let unused = self.ahead.room.account.active().saturating_sub(kept);
-        self.ahead.spare.is_some() || unused > 2 * self.slow_step() + PAGE
+        self.ahead.spare.is_some() || self.has_stray_spare() || unused > 2 * self.slow_step() + PAGE
+    }
+
+    /// Whether a spare file is left that the log does not use. The allocation of the next one replaces it.
+    fn has_stray_spare(&self) -> bool {
+        self.ahead.room.has_stray_spare.load(Relaxed) && self.ahead.spare.is_none() && !self.ahead.is_making_spare()
     }
 
     /// Returns the job that frees the space ahead which the log's recent appends do not justify.
@@ -222,16 +224,19 @@ impl Log {
         let is_busy = self.ahead.pace.last().is_some_and(|last| now.since(last) < IDLE);
         let justified = if is_busy && !self.is_disk_full() { self.ahead.pace.recent(now) } else { 0 };
         let free = self.free_beyond(justified)?;
-        Some(self.upkeep.job("give space back", free))
+        Some(self.upkeep.space.job(now, || free().map(|()| true)))
     }
 
     /// Returns the work that frees the spare file and the end of the active one, if they far exceed `justified` bytes.
-    pub(super) fn free_beyond(&mut self, justified: u64) -> Option<impl FnOnce() + Send + use<>> {
+    pub(super) fn free_beyond(
+        &mut self,
+        justified: u64,
+    ) -> Option<impl FnOnce() -> Result<(), DiskError> + Send + use<>> {
         // The end of a corrupt log's file has the records behind the corruption.
         if !self.is_readable() || !self.is_generous() {
             return None;
         }
-        let removes_spare = self.ahead.spare.is_some_and(|len| len / 4 >= justified);
+        let removes_spare = self.has_stray_spare() || self.ahead.spare.is_some_and(|len| len / 4 >= justified);
         if removes_spare {
             self.take_spare();
         }
@@ -242,13 +247,12 @@ impl Log {
         let segment = self.active.clone();
         let turn = self.ahead.snapshot_turn();
         (removes_spare || shrinks).then_some(move || {
-            if removes_spare {
-                remove_spare(&home);
-            }
+            let removed = if removes_spare { room.remove_spare(&home) } else { Ok(()) };
             // A truncation zeroes the file up to its end.
             if shrinks && let Some(_turn) = turn.take() {
-                room.shrink(&segment, kept);
+                room.shrink(&segment, kept)?;
             }
+            removed
         })
     }
 

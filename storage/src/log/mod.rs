@@ -22,6 +22,7 @@ mod recovery_point;
 mod removal;
 mod reopen;
 mod retention;
+mod retry;
 mod roll;
 mod set_aside;
 mod settings;

@@ -15,7 +15,7 @@
 //! write the index for each of them. A log that does not flush each append needs a flush for its point, and so waits
 //! four times as long while it is busy.
 //!
-//! A segment below 64 KiB gets none.
+//! A segment below 64 KiB gets none. A point that was skipped on a full disk, or has failed, is taken again (`retry.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
+use parking_lot::Mutex;
 
 use super::Log;
 use super::allocation::IDLE;
@@ -45,8 +46,6 @@ const BUSY_PART: u64 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// A point is left out unless the disk has this much room beside it, so that it never takes from the reserve.
 const ROOM: u64 = 1 << 20;
-/// The producer snapshots that the active segment keeps. The older one serves a truncation below the latest point.
-const KEPT: usize = 2;
 
 /// The recovery points of the active segment.
 #[derive(Debug)]
@@ -58,10 +57,17 @@ pub(super) struct RecoveryPoints {
     unsaved_since: Instant,
     /// A point whose records are not flushed yet.
     waiting: Option<Box<Point>>,
-    /// The offset of the latest point that was written. The job that writes the next one holds a clone.
-    saved: Arc<AtomicI64>,
-    /// The offsets of the producer snapshots that are not at a segment boundary, sorted.
-    snapshots: Vec<Offset>,
+    /// The job that writes the next point holds a clone.
+    saved: Arc<Saved>,
+}
+
+/// The files of the points.
+#[derive(Debug)]
+struct Saved {
+    /// The offset of the latest point that was written.
+    offset: AtomicI64,
+    /// The sorted offsets of the producer snapshots that may exist, and are not at a segment boundary.
+    snapshots: Mutex<Vec<Offset>>,
 }
 
 #[derive(Debug)]
@@ -78,7 +84,8 @@ impl RecoveryPoints {
         let content = active.content().read();
         let taken = content.added_from();
         let unsaved = content.used() - content.unread_bytes();
-        Self { taken, unsaved, unsaved_since: now, waiting: None, saved: Arc::new(AtomicI64::new(taken)), snapshots }
+        let saved = Arc::new(Saved { offset: AtomicI64::new(taken), snapshots: Mutex::new(snapshots) });
+        Self { taken, unsaved, unsaved_since: now, waiting: None, saved }
     }
 
     pub(super) const fn appended(&mut self, bytes: u64, now: Instant) {
@@ -93,34 +100,47 @@ impl RecoveryPoints {
         self.taken = end;
         self.unsaved = 0;
         self.waiting = None;
-        self.snapshots.retain(|offset| *offset < end);
-        std::mem::take(&mut self.snapshots)
+        self.saved.snapshots.lock().drain(..).filter(|offset| *offset < end).collect()
     }
 
     /// Notes that the log was truncated to `to`. No job is under way. `active` is the segment that takes appends now.
     pub(super) fn truncated(&mut self, to: Offset, active: &Segment) {
         self.waiting = None;
-        self.snapshots.retain(|offset| *offset < to);
+        self.saved.snapshots.lock().retain(|offset| *offset < to);
         // The truncation may also have cancelled the job that writes the latest point.
-        if self.taken > to || self.taken != self.saved.load(Relaxed) {
+        if self.taken > to || self.taken != self.saved.offset.load(Relaxed) {
             self.taken = active.base();
-            self.saved.store(active.base(), Relaxed);
+            self.saved.offset.store(active.base(), Relaxed);
         }
         self.unsaved = if self.taken == to { 0 } else { active.used() - active.position_of(self.taken) };
     }
+}
 
-    /// Adds the snapshot at `offset`, and returns those that are obsolete once it is written.
-    fn add_snapshot(&mut self, offset: Offset) -> Vec<Offset> {
-        if self.snapshots.last() != Some(&offset) {
-            self.snapshots.push(offset);
+impl Saved {
+    /// Adds the snapshot at `offset`, and returns those that are obsolete once it is written. That of the previous
+    /// point stays, for a truncation below the new one.
+    fn add_snapshot(&self, offset: Offset) -> Vec<Offset> {
+        let mut snapshots = self.snapshots.lock();
+        let mut obsolete: Vec<_> = snapshots.iter().copied().filter(|at| *at != offset).collect();
+        let previous = self.offset.load(Relaxed);
+        let kept = if obsolete.contains(&previous) { Some(previous) } else { obsolete.last().copied() };
+        obsolete.retain(|at| Some(*at) != kept);
+        if snapshots.last() != Some(&offset) {
+            snapshots.push(offset);
         }
-        self.snapshots.drain(..self.snapshots.len().saturating_sub(KEPT)).collect()
+        obsolete
     }
 }
 
 impl Point {
-    /// Writes the point unless the log was truncated or has rolled. Returns whether it is on the disk.
-    fn write(&self, home: &SegmentDirectory, turn: &SnapshotTurn, obsolete: &[Offset]) -> Result<bool, DiskError> {
+    /// Writes the point unless the log was truncated or has rolled, or the disk is full. Returns whether it did.
+    fn write(
+        &self,
+        home: &SegmentDirectory,
+        turn: &SnapshotTurn,
+        saved: &Saved,
+        obsolete: &[Offset],
+    ) -> Result<bool, DiskError> {
         let Some(_turn) = turn.take() else { return Ok(false) };
         let bytes = (self.index.len() + self.producers.len()) as u64;
         if self.segment.is_sealed() || home.is_disk_full() || home.disk.space()?.free < bytes + ROOM {
@@ -129,18 +149,10 @@ impl Point {
         // A crash at any step leaves an index file whose snapshot exists: the previous one is not obsolete.
         write_snapshot(home, self.offset, &self.producers)?;
         self.segment.write_active_index(&self.index)?;
+        saved.offset.store(self.offset, Relaxed);
         obsolete.iter().try_for_each(|offset| remove_snapshot(home, *offset))?;
+        saved.snapshots.lock().retain(|offset| !obsolete.contains(offset));
         Ok(true)
-    }
-
-    fn save(&self, home: &SegmentDirectory, turn: &SnapshotTurn, obsolete: &[Offset]) -> bool {
-        self.write(home, turn, obsolete).unwrap_or_else(|error| {
-            // A deletion of the log removes its files at any moment.
-            if !error.is_not_found() {
-                tracing::warn!(%error, "cannot write a recovery point; the next start reads more of the segment");
-            }
-            false
-        })
     }
 }
 
@@ -157,6 +169,11 @@ impl Log {
     pub(super) fn has_point_work(&self) -> bool {
         let distance = self.config.recovery_point_bytes.saturating_mul(self.busy_factor().into());
         self.points.waiting.is_some() || self.points.unsaved > distance
+    }
+
+    /// Whether the latest point is of the active segment. A roll makes a point that has failed needless.
+    pub(super) fn is_point_of_active(&self) -> bool {
+        self.points.taken > self.active.base()
     }
 
     /// When a point is due if no append follows. `last` is the time of the last one.
@@ -201,43 +218,43 @@ impl Log {
     }
 
     /// Returns the job that writes the point which was taken, once its records are flushed.
-    pub(super) fn point_job(&mut self) -> Option<StorageJob> {
+    pub(super) fn point_job(&mut self, now: Instant) -> Option<StorageJob> {
         if self.awaits_flush() {
             return None;
         }
         let point = self.points.waiting.take()?;
-        let obsolete = self.points.add_snapshot(point.offset);
+        let obsolete = self.points.saved.add_snapshot(point.offset);
         let home = self.home.clone();
         let turn = self.ahead.snapshot_turn();
         let saved = self.points.saved.clone();
-        Some(self.upkeep.job("write a recovery point", move || {
-            if point.save(&home, &turn, &obsolete) {
-                saved.store(point.offset, Relaxed);
-            }
-        }))
+        Some(self.upkeep.point.job(now, move || point.write(&home, &turn, &saved, &obsolete)))
     }
 
     /// Returns the work that saves the log's state at a clean stop. A small segment gets only a producer snapshot.
     pub(super) fn last_point(&mut self) -> Option<impl FnOnce() + Send + use<>> {
         let end = self.log_end();
         let has_point = !self.is_too_small_for_point() && self.is_flushed_below(end);
-        let is_needed = if has_point { self.points.saved.load(Relaxed) != end } else { !self.producers.is_empty() };
+        let has_producers = !self.producers.is_empty();
+        let saved = self.points.saved.clone();
+        let is_needed = if has_point { saved.offset.load(Relaxed) != end } else { has_producers };
         if !is_needed || !self.is_readable() {
             return None;
         }
         let point = if has_point { self.point_at_end() } else { None };
-        let obsolete = if has_point { self.points.add_snapshot(end) } else { Vec::new() };
-        let producers = (!self.producers.is_empty()).then(|| encode_snapshot(end, &self.producers));
+        let obsolete = if has_point { saved.add_snapshot(end) } else { Vec::new() };
+        let lone = point.is_none().then(|| encode_snapshot(end, &self.producers));
         let home = self.home.clone();
         let turn = self.ahead.snapshot_turn();
         Some(move || {
-            if !point.is_some_and(|point| point.save(&home, &turn, &obsolete))
-                && let Some(producers) = producers
-                && let Err(error) = turn.write(&home, end, &producers)
-                // A deletion of the log removes the temporary file before the directory.
+            let written = point.as_ref().map_or(Ok(false), |point| point.write(&home, &turn, &saved, &obsolete));
+            let lacks_producers = has_producers && !matches!(written, Ok(true));
+            let producers = point.map(|point| point.producers).or(lone).filter(|_| lacks_producers);
+            let fallback = producers.map_or(Ok(()), |producers| turn.write(&home, end, &producers));
+            // A deletion of the log removes its files at any moment.
+            if let Err(error) = written.and(fallback)
                 && !error.is_not_found()
             {
-                tracing::warn!(%error, "cannot write the producer snapshot; the next start replays the active segment");
+                tracing::warn!(%error, "cannot write a recovery point; the next start reads more of the segment");
             }
         })
     }

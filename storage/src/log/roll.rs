@@ -8,7 +8,7 @@ use millrace_protocol::{BatchHeader, crc32c};
 use millrace_types::{Now, Timestamp, TopicPartition};
 
 use super::Log;
-use super::allocation::{PAGE, remove_spare};
+use super::allocation::PAGE;
 use crate::config::LogConfig;
 use crate::disk::{DiskError, FileRef};
 use crate::error::AppendError;
@@ -65,7 +65,7 @@ impl Log {
         match self.grow(&file, need, now) {
             // The disk is full: free the next segment's preallocated file to make space for the active segment.
             Err(error) if error.is_full() && self.take_spare().is_some() => {
-                remove_spare(&self.home);
+                let _repeated = self.ahead.room.remove_spare(&self.home);
                 self.grow(&file, need, now)
             }
             grown => grown,
@@ -158,7 +158,7 @@ impl Log {
                 self.flush.created(segment);
                 return Ok(());
             }
-            remove_spare(&self.home);
+            let _repeated = self.ahead.room.remove_spare(&self.home);
         }
         if !self.published.segments.load().iter().rev().any(|segment| segment.is_created()) {
             self.home.disk.create_dir(&self.home.dir)?;

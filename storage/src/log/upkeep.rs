@@ -2,12 +2,11 @@
 //!
 //! A log that is idle and has done both needs no further call, and so no timer.
 
-use std::sync::Arc;
-
 use millrace_types::Instant;
 
 use super::Log;
 use super::allocation::IDLE;
+use super::retry::Retry;
 use crate::flusher::StorageJob;
 
 /// The schedule of a log's upkeep.
@@ -16,23 +15,15 @@ pub(super) struct Upkeep {
     /// When the log was last opened, appended to or truncated.
     changed: Instant,
     due: Instant,
-    /// Jobs hold it weakly, and so end with their log. Another log may have taken its files by then.
-    alive: Arc<()>,
+    pub(super) point: Retry,
+    pub(super) space: Retry,
 }
 
 impl Upkeep {
     pub(super) fn new(now: Instant) -> Self {
-        Self { changed: now, due: Instant::NEVER, alive: Arc::default() }
-    }
-
-    /// Returns a background job that does `work`, unless the log is closed by then.
-    pub(super) fn job(&self, name: &'static str, work: impl FnOnce() + Send + 'static) -> StorageJob {
-        let alive = Arc::downgrade(&self.alive);
-        StorageJob::background(name, move || {
-            if alive.strong_count() > 0 {
-                work();
-            }
-        })
+        let point = Retry::new("write a recovery point");
+        let space = Retry::new("free the unused space of a log");
+        Self { changed: now, due: Instant::NEVER, point, space }
     }
 
     pub(super) fn appended(&mut self, now: Instant) {
@@ -48,25 +39,26 @@ impl Upkeep {
 impl Log {
     /// When [`Log::upkeep`] is due, if the log is neither appended to nor flushed until then.
     #[must_use]
-    pub const fn upkeep_due(&self) -> Instant {
-        self.upkeep.due
+    pub fn upkeep_due(&self) -> Instant {
+        self.upkeep.due.min(self.upkeep.point.due()).min(self.upkeep.space.due())
     }
 
     /// Returns the jobs that are due at `now`. Call it after appends and flushes too, but not during a truncation. It
     /// costs almost nothing if there is no work.
     pub fn upkeep(&mut self, now: Instant) -> Vec<StorageJob> {
-        let is_due = self.upkeep.due <= now;
-        if !is_due && !self.has_point_work() {
+        let repeats_point = self.upkeep.point.take(now) && self.is_point_of_active();
+        let is_due = self.upkeep.space.take(now) || self.upkeep.due <= now;
+        if !is_due && !repeats_point && !self.has_point_work() {
             return Vec::new();
         }
         if !self.is_readable() {
             self.upkeep.due = Instant::NEVER;
             return Vec::new();
         }
-        if self.has_point_work() || self.point_due(self.upkeep.changed) <= now {
+        if repeats_point || self.has_point_work() || self.point_due(self.upkeep.changed) <= now {
             self.take_point();
         }
-        let mut jobs = Vec::from_iter(self.point_job());
+        let mut jobs = Vec::from_iter(self.point_job(now));
         if is_due {
             self.count_unused(1);
             jobs.extend(self.give_back(now));
@@ -92,7 +84,9 @@ impl Log {
         let save = self.last_point();
         (free.is_some() || save.is_some()).then(|| {
             StorageJob::new("close a log", move || {
-                free.into_iter().for_each(|free| free());
+                if let Some(Err(error)) = free.map(|free| free()) {
+                    tracing::warn!(%error, "cannot free the unused space of a log; it stays until the next start");
+                }
                 save.into_iter().for_each(|save| save());
             })
         })

@@ -64,8 +64,8 @@ impl OpenSegments {
     }
 
     /// The bytes that all logs have allocated ahead of their appends.
-    #[must_use]
-    pub fn space_ahead(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn space_ahead(&self) -> u64 {
         self.inner.ahead.bytes()
     }
 

@@ -18,9 +18,10 @@ pub(crate) fn write_whole(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &
     disk.remove_if_there(&temporary)?;
     let len = bytes.len() as u64;
     let file = disk.create(&temporary, len, len)?;
-    file.write_at(0, &[bytes])?;
-    file.flush()?;
-    disk.rename(&temporary, &dir.join(name))
+    let written = file.write_at(0, &[bytes]).and_then(|()| file.flush());
+    written.and_then(|()| disk.rename(&temporary, &dir.join(name))).inspect_err(|_| {
+        let _or_at_the_next_start = disk.remove_if_there(&temporary);
+    })
 }
 
 /// Reads a small file.

@@ -241,15 +241,76 @@ fn a_truncation_keeps_only_a_point_below_it() {
     }
 }
 
+/// Runs the upkeep that is due before `end`, and returns how often it was.
+fn rest_until(log: &mut Log, end: Instant) -> usize {
+    let mut calls = 0;
+    while log.upkeep_due() < end {
+        upkeep(log, log.upkeep_due());
+        calls += 1;
+    }
+    calls
+}
+
+/// The log has come to rest with a point at its end, and with the snapshots `kept`.
+fn assert_done(disk: &SimDisk, log: &mut Log, kept: [Offset; 2]) {
+    rest_until(log, now(3_600 + 600).instant);
+    assert_eq!(log.upkeep_due(), Instant::NEVER);
+    assert_eq!(snapshots(disk), kept);
+    assert!(!names(disk).iter().any(|name| name.ends_with(".tmp")), "{:?}", names(disk));
+    let (started, recovery) = start(&disk.crash(CrashKind::Process), log.log_end());
+    assert_eq!((recovery.scanned_bytes, state(&started)), (0, state(log)));
+}
+
+fn an_idle_log_gets_its_point_when_a_full_disk_is_freed() {
+    let disk = sim();
+    let mut log = filled(&disk, 47);
+    let before = snapshots(&disk);
+    // Records still fit, but a point wants a MiB beside it.
+    disk.set_capacity(Some(1 << 20));
+    fill(&mut log, 100, 2);
+    let calls = rest_until(&mut log, now(3_600).instant);
+    assert!(calls <= 12, "{calls} attempts in an hour");
+    assert_eq!(snapshots(&disk), before);
+    disk.set_capacity(None);
+    assert_done(&disk, &mut log, [before[1], 100]);
+}
+
+fn an_idle_log_repeats_a_point_that_has_failed_at_any_step() {
+    let steps = [Operation::Create, Operation::Write, Operation::Flush, Operation::Rename];
+    let writes = [".snapshot", ".index"].into_iter().flat_map(|file| steps.map(|step| Fault::new(step, 1).on(file)));
+    for fault in writes.chain([Fault::new(Operation::SyncDir, 1), Fault::new(Operation::Remove, 2).on(".snapshot")]) {
+        let disk = sim();
+        let mut log = filled(&disk, 47);
+        let before = snapshots(&disk);
+        disk.inject(fault.clone());
+        upkeep(&mut log, now(10).instant);
+        assert_eq!(log.upkeep_due(), now(20).instant, "{fault:?}");
+        assert_done(&disk, &mut log, [before[1], 47]);
+    }
+}
+
+#[test]
+fn a_point_that_is_slow_is_not_repeated() {
+    let disk = sim();
+    let mut log = filled(&disk, 47);
+    let slow = log.upkeep(now(10).instant);
+    assert!(log.upkeep(now(20).instant).is_empty());
+    assert_eq!(log.upkeep_due(), now(30).instant);
+    slow.into_iter().for_each(StorageJob::run);
+    assert_eq!(log.upkeep_due(), Instant::NEVER);
+}
+
 #[test]
 fn a_broken_rule_of_recovery_points_is_noticed() {
-    let rules: [(Mutation, fn()); 6] = [
+    let rules: [(Mutation, fn()); 8] = [
         (Mutation::IgnoreRecoveryPoint, a_crash_costs_one_distance_and_finds_the_same_state),
         (Mutation::TrustRecoveryPoint, the_point_of_other_records_is_not_used),
         (Mutation::PointWithoutProducers, a_start_without_the_producers_checks_the_headers_that_it_replays),
         (Mutation::TrustLoneSnapshot, the_snapshot_of_truncated_records_is_not_used),
         (Mutation::PointBeforeFlush, a_point_waits_for_the_flush_of_its_records),
         (Mutation::KeepTruncatedPoint, a_truncation_keeps_only_a_point_below_it),
+        (Mutation::NoUpkeepRetry, an_idle_log_gets_its_point_when_a_full_disk_is_freed),
+        (Mutation::NoUpkeepRetry, an_idle_log_repeats_a_point_that_has_failed_at_any_step),
     ];
     rules.iter().for_each(|(_, test)| test());
     assert_noticed("a_broken_rule_of_recovery_points_is_noticed", &rules);
@@ -276,7 +337,7 @@ fn a_roll_replaces_the_points_of_its_segment() {
     append(&mut log, 2);
     log.take_point();
     flush(&mut log);
-    let late = log.point_job().expect("a point");
+    let late = log.point_job(now(0).instant).expect("a point");
     fill(&mut log, 50, 2);
     log.seal(now(0));
     let job = log.prepare().expect("a segment to finish");

@@ -91,12 +91,38 @@ fn a_burst_gets_no_more_than_it_has_written_and_an_idle_log_gives_that_back() {
         assert!(unused(&disk, &log) <= 2 * log.size_bytes(), "after {at} ms");
     }
     assert!(disk.calls(Operation::Allocate) < 12, "the steps grow");
-    assert!(log.space_ahead().abs_diff(unused(&disk, &log)) <= 256 << 10);
+    assert!(log.config().open_segments.space_ahead().abs_diff(unused(&disk, &log)) <= 256 << 10);
     assert_eq!(log.upkeep_due(), now(10).instant);
     flush(&mut log);
     rest(&mut log);
     assert!(unused(&disk, &log) <= log.size_bytes() / 50, "{}", unused(&disk, &log));
     assert_eq!(log.config().open_segments.space_ahead(), unused(&disk, &log));
+}
+
+#[test]
+fn an_idle_log_shrinks_its_segment_after_a_failed_attempt() {
+    let disk = sim();
+    let mut log = open_log(&disk, large());
+    (0..90).for_each(|at| append(&mut log, 100_000, millis(at)));
+    flush(&mut log);
+    let before = disk.calls(Operation::Truncate);
+    disk.inject(Fault::new(Operation::Truncate, 1));
+    rest(&mut log);
+    assert!(unused(&disk, &log) <= log.size_bytes() / 50 && disk.calls(Operation::Truncate) == before + 2);
+}
+
+#[test]
+fn an_idle_log_removes_its_spare_file_after_a_failed_attempt() {
+    let disk = sim();
+    let mut log = open_log(&disk, config());
+    (0..3).for_each(|second| append(&mut log, 3000, now(second)));
+    flush(&mut log);
+    disk.inject(Fault::new(Operation::Remove, 1).on(SPARE));
+    log.upkeep(now(12).instant).into_iter().for_each(StorageJob::run);
+    assert!(names(&disk).contains(&SPARE.to_owned()));
+    assert_eq!(log.upkeep_due(), now(22).instant);
+    rest(&mut log);
+    assert!(!names(&disk).contains(&SPARE.to_owned()));
 }
 
 #[test]

@@ -42,10 +42,6 @@ impl Account {
         self.active.load(Relaxed)
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.active() + self.spare.load(Relaxed)
-    }
-
     pub(crate) fn set_active(&self, bytes: u64) {
         self.set(&self.active, bytes);
     }
