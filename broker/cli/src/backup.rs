@@ -211,5 +211,6 @@ fn lines(found: &RestorePoints) -> Vec<String> {
     lines.extend(without_deliveries(&found.without_deliveries));
     let local = "the store is in the broker's data directory, and is lost with it: set remote.store.url";
     lines.extend(found.is_store_local.then(|| local.to_owned()));
+    lines.extend(found.early_end.clone());
     lines
 }

@@ -18,6 +18,8 @@ pub enum Mutation {
     MeasureWithoutHold,
     /// The folder of a deleted topic is emptied although a point has it (rule B23).
     PurgePinnedFolder,
+    /// Later deletions displace a point whose expiry was printed (rule B23).
+    ThinPromisedPoint,
     /// A cluster that has taken folders over ignores the points of their earlier cluster (rule B23).
     IgnoreInheritedPoints,
     /// A restore takes the topics of the newest backup, and not those of its point (rule B23).

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use millrace_backup::point::{EarlyEnd, is_store_local};
 use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
@@ -70,11 +71,16 @@ impl UndoOutlook {
         Self { possible: Some(false), message, ..Self::default() }
     }
 
-    fn of(loss: Loss, name: &str, point: RestorePoint, folder: &str, is_whole: bool) -> Self {
+    fn of(loss: Loss, name: &str, point: RestorePoint, folder: &str, is_whole: bool, ends: &[EarlyEnd]) -> Self {
         let time =
             |at: i64| jiff::Timestamp::from_millisecond(at).map_or_else(|_| at.to_string(), |at| format!("{at:.0}"));
         let part = if is_whole { "the" } else { "only some of the" };
-        let until = point.expires_at.map_or_else(|| "the point is deleted".to_owned(), time);
+        let until = if ends.contains(&EarlyEnd::MorePoints) {
+            "for now".to_owned()
+        } else {
+            format!("until {}", point.expires_at.map_or_else(|| "the point is deleted".to_owned(), time))
+        };
+        let caveat = EarlyEnd::warning(ends).map(|text| format!(" {text}")).unwrap_or_default();
         let id = millrace_backup::point_id(&point.path);
         let as_of = time(point.taken_at);
         let flag = if is_whole { "" } else { " --accept-loss" };
@@ -86,8 +92,8 @@ impl UndoOutlook {
             }
         };
         let message = format!(
-            "{}The deletion can be undone until {until}, with {part} records as of {as_of}: `millrace topic restore \
-             {name} --point {id}{flag}{target}`{rest}",
+            "{}The deletion can be undone {until}, with {part} records as of {as_of}: `millrace topic restore \
+             {name} --point {id}{flag}{target}`{rest}{caveat}",
             loss.warning()
         );
         Self { possible: Some(true), point: Some(point), folder: Some(folder.to_owned()), message }
@@ -97,7 +103,7 @@ impl UndoOutlook {
 /// Returns the outlook for the present topic `name`, or for the one that had `folder`. It is `None` for the remote records
 /// of a topic that keeps its whole log on the disks.
 ///
-/// Only a folder's last point is spared from thinning. So a deletion asks again afterwards, with the folder.
+/// Only a folder's last two points are spared from thinning. So a deletion asks again afterwards, with the folder.
 pub fn undo_outlook(
     caller: Caller,
     name: String,
@@ -130,7 +136,8 @@ async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -
         return Ok(UndoOutlook::impossible(loss, "the cluster's upgrade is not finalized"));
     }
     let is_original = topic.is_some_and(|topic| topic.tiering.folder.as_ref().is_none_or(|own| own.source.is_none()));
-    for path in broker.points().await.map_err(refusal)?.iter().rev() {
+    let paths = broker.points().await.map_err(refusal)?;
+    for path in paths.iter().rev() {
         let point = match broker.read(path).await {
             Err(error) if error.status() == StatusCode::NOT_FOUND => continue,
             point => point?,
@@ -141,7 +148,16 @@ async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -
                 if !is_whole && !point.ends.contains_key(folder) {
                     break;
                 }
-                return Ok(UndoOutlook::of(loss, name, RestorePoint::of(path, &image), folder, is_whole));
+                // The time in the path is later after a clock that was ahead, but the point expires by its own.
+                let found = RestorePoint::taken_at(path, point.taken_at, &image);
+                let ends = EarlyEnd::of(path, &paths, is_store_local(&image));
+                let is_brief =
+                    saved.retention_ms().is_some_and(|limit| limit < millrace_backup::point::retention(&image));
+                let mut outlook = UndoOutlook::of(loss, name, found, folder, is_whole, &ends);
+                if is_brief {
+                    outlook.message += " Records past the topic's retention need --config retention.ms=-1.";
+                }
+                return Ok(outlook);
             }
             // The topic is younger than this point.
             _ if is_original && point.topics.iter().all(|saved| saved.name != name) => break,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_backup::point::EarlyEnd;
 use millrace_backup::{Backup, Error, PointKind, point, taken_at};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
@@ -53,6 +54,9 @@ pub struct RestorePoints {
     /// For such an order: the share groups of which the point has only start offsets.
     #[serde(default)]
     pub without_deliveries: Vec<String>,
+    /// For such an order: the causes that can end the point before its expiry, as a sentence; `null` if none can.
+    #[serde(default)]
+    pub early_end: Option<String>,
 }
 
 /// A restore point.
@@ -74,12 +78,15 @@ pub struct RestorePoint {
 
 impl RestorePoint {
     pub(super) fn of(path: &str, image: &Image) -> Self {
+        Self::taken_at(path, taken_at(path).unwrap_or_default(), image)
+    }
+
+    pub(super) fn taken_at(path: &str, taken_at: i64, image: &Image) -> Self {
         let (kind, name) = match PointKind::of(path) {
             PointKind::Scheduled => (SCHEDULED, None),
             PointKind::Manual => ("manual", None),
             PointKind::Named(name) => ("named", Some(name.to_owned())),
         };
-        let taken_at = taken_at(path).unwrap_or_default();
         // A retention that ends beyond the calendar means for ever.
         let expires_at = taken_at
             .checked_add(point::retention(image))
@@ -182,10 +189,11 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
             paths => (paths.map_err(refusal)?, directory.store().points().problem),
         };
         let (image, mut answer) = (directory.image(), without_points(&caller));
-        let paths = paths.iter().rev().filter(|path| taken_at(path).is_some());
-        let mut points: Vec<_> = paths.map(|path| RestorePoint::of(path, &image)).collect();
+        let newest_first = paths.iter().rev().filter(|path| taken_at(path).is_some());
+        let mut points: Vec<_> = newest_first.map(|path| RestorePoint::of(path, &image)).collect();
         let await_until = |until| directory.store().note_points(|status| status.orders.awaited_until = until);
-        if let Some(found) = ordered_point(&broker, order.as_ref(), &mut points).await? {
+        if let Some((path, found)) = ordered_point(&broker, order.as_ref(), &mut points).await? {
+            answer.early_end = EarlyEnd::warning(&EarlyEnd::of(&path, &paths, answer.is_store_local));
             answer.left_out = left_out(&caller, &found);
             answer.without_deliveries = without_deliveries(&caller, &found);
             await_until(Instant::ZERO);
@@ -204,16 +212,16 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
     })
 }
 
-/// Reads the point that fulfils `order`. One that has expired since the listing leaves `points`.
+/// Returns the path and content of the point that fulfils `order`. One that has expired meanwhile leaves `points`.
 async fn ordered_point(
     broker: &Broker,
     order: Option<&PointOrder>,
     points: &mut Vec<RestorePoint>,
-) -> Result<Option<Backup>, ServiceError> {
+) -> Result<Option<(String, Backup)>, ServiceError> {
     while let Some(at) = order.and_then(|order| points.iter().position(|point| order.is_met_by(point))) {
         match broker.read(&points[at].path).await {
             Err(error) if error.status() == StatusCode::NOT_FOUND && points[at].name.is_none() => _ = points.remove(at),
-            read => return read.map(Some),
+            read => return read.map(|found| Some((points[at].path.clone(), found))),
         }
     }
     Ok(None)
@@ -239,6 +247,7 @@ fn without_points(caller: &Caller) -> RestorePoints {
         is_store_local,
         left_out: Vec::new(),
         without_deliveries: Vec::new(),
+        early_end: None,
     }
 }
 

@@ -14,6 +14,9 @@
 //!
 //! The newest three points without a name never expire, and neither does the newest that has left no partition out.
 
+#[cfg(test)]
+mod promises;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -24,6 +27,7 @@ use millrace_mutation::mutation;
 use millrace_tier::{Name, PartitionPath, Request};
 use millrace_types::{Offset, Timestamp, restore_epoch};
 
+use super::promise::is_promised;
 use crate::backup_folder::{self, BackupFolder, OBJECTS_KEPT, PointKind, list_surely, owner, taken_at};
 use crate::error::{Error, Result};
 use crate::format::Backup;
@@ -33,7 +37,8 @@ use crate::restore::{RESTORES, Restore};
 /// So many of the newest points are not thinned. Of the others, one stays in each of `SLOTS` parts of the retention.
 const RECENT: usize = 12;
 const SLOTS: i64 = 24;
-/// The most points that thinning spares, because a command has taken them, or because they may precede a loss.
+/// The most points that thinning spares beside the promised ones (`promise.rs`), because a command has taken them, or
+/// because they may precede a loss. The newest come first.
 const MAX_SPARED: usize = 300;
 
 /// `remote.backup.retention.ms`.
@@ -52,7 +57,7 @@ struct Summary {
     size: u64,
     taken_at: Timestamp,
     is_complete: bool,
-    /// The manifests and their offsets, by folder and ascending partition.
+    /// The manifests and their offsets, by folder and ascending partition. An empty topic's folder has none.
     manifests: BTreeMap<String, Vec<SavedLog>>,
     /// Only of the newest points.
     purges: BTreeSet<String>,
@@ -63,6 +68,7 @@ struct Summary {
 
 impl Summary {
     fn of(path: &str, size: u64, point: Backup) -> Self {
+        let folders = point.topics.into_iter().filter_map(|topic| Some((topic.folder?, Vec::new())));
         let manifests = point.ends.into_iter().map(|(folder, ends)| {
             (folder, ends.iter().map(|(number, end)| (*number, end.name(), end.start..end.end)).collect())
         });
@@ -70,7 +76,7 @@ impl Summary {
             size,
             taken_at: point.taken_at,
             is_complete: point.left_out.is_empty() && point.unheld.is_empty(),
-            manifests: manifests.collect(),
+            manifests: folders.chain(manifests).collect(),
             purges: point.purges.into_iter().collect(),
             erased: point.erased,
             expires: !matches!(PointKind::of(path), PointKind::Named(_)),
@@ -191,14 +197,19 @@ impl Catalog {
         let last_complete = points.iter().position(|(_, point)| point.is_complete);
         let slot = |at: usize| points.get(at).map(|(_, point)| point.taken_at / (retention / SLOTS).max(1));
         let precedes_loss = |at: usize| points.get(at).is_some_and(|(_, one)| one.is_truncated_in(points[at - 1].1));
-        let is_last_of_topic =
-            |at: usize| points[at].1.manifests.keys().any(|folder| !points[at - 1].1.manifests.contains_key(folder));
+        // A deletion names the last point that is listed, and the put of one more may be under way.
+        let is_last_of_topic = |at: usize| {
+            let later = &points[at - 2..at];
+            points[at].1.manifests.keys().any(|folder| later.iter().any(|(_, one)| !one.manifests.contains_key(folder)))
+        };
         // The point after a loss stays too, since a later one may have the same offsets with other records.
         let is_at_loss = |at: usize| is_last_of_topic(at) || precedes_loss(at) || precedes_loss(at + 1);
         let (needed, mut others): (Vec<_>, Vec<_>) = (OBJECTS_KEPT..points.len())
             .partition(|at| is_at_loss(*at) || PointKind::of(points[*at].0) == PointKind::Manual);
         others.retain(|at| points[*at].1.precedes_election(points[at - 1].1));
-        let spared: BTreeSet<_> = needed.into_iter().chain(others).take(MAX_SPARED).collect();
+        let (promised, needed): (Vec<_>, Vec<_>) =
+            needed.into_iter().partition(|at| is_promised(points.len() - 1 - at));
+        let spared: BTreeSet<_> = needed.into_iter().chain(others).take(MAX_SPARED).chain(promised).collect();
         let mut expired = Vec::new();
         for (at, (path, point)) in points.iter().enumerate().skip(OBJECTS_KEPT) {
             let is_wanted = at < RECENT || spared.contains(&at) || slot(at) != slot(at + 1);
@@ -266,7 +277,7 @@ impl Catalog {
     pub(super) async fn give_up(&mut self, host: &dyn Host, starts: &BTreeMap<(&str, i32), Offset>) -> Result<()> {
         let image = host.directory().image();
         let has_deleted = |(folder, all): (&String, &Vec<SavedLog>)| {
-            image.tiering().purges.contains_key(folder)
+            (image.tiering().purges.contains_key(folder) && !all.is_empty())
                 || all.iter().any(|(number, _, range)| starts.get(&(folder.as_str(), *number)) > Some(&range.start))
         };
         self.refresh(host).await?;
@@ -394,7 +405,7 @@ mod tests {
             }
         }
         let kept: BTreeSet<_> = catalog.own.keys().filter_map(|path| taken_at(path)).collect();
-        assert_eq!(kept, (312..588).step_by(12).chain(588..600).chain([5, 401, 403]).collect());
+        assert_eq!(kept, (312..588).step_by(12).chain(588..600).chain([5, 401, 402, 403]).collect());
         assert!(catalog.has_name("a-b") && catalog.pins("deleted"));
         assert_eq!(catalog.expired(Timestamp::MAX, 24 * HOUR).len(), kept.len() - 1 - OBJECTS_KEPT);
     }

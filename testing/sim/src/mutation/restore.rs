@@ -16,6 +16,7 @@ pub(super) const BACKUP: &[(Backup, Catcher)] = &[
     (Backup::DeleteUnreadInput, Simulator),
     (Backup::MeasureWithoutHold, Simulator),
     (Backup::PurgePinnedFolder, Simulator),
+    (Backup::ThinPromisedPoint, Test("core/backup/src/point/catalog/promises.rs")),
     (Backup::IgnoreInheritedPoints, Simulator),
     (Backup::TopicsOfNewestBackup, Simulator),
     (Backup::LeaveOutNumbers, Simulator),

@@ -49,9 +49,10 @@ impl World {
         self.points().any(|(path, _)| self.restore.truth.promises.contains_key(path))
     }
 
-    /// Whether a listed point has records in `folder`.
+    /// Whether a listed point has the topic of `folder`.
     pub(in crate::world) fn is_pinned(&self, folder: &str) -> bool {
-        self.restore.truth.points.listed.values().any(|point| point.ends.contains_key(folder))
+        let mut topics = self.restore.truth.points.listed.values().flat_map(|point| &point.topics);
+        topics.any(|topic| topic.folder.as_deref() == Some(folder))
     }
 
     /// Checks that only a cluster that has taken folders over changes those of another (rule B25).
