@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use millrace_node::tiers::{Uploads, read_failure};
 use millrace_tier::point::OPEN_TRANSACTION;
-use millrace_tier::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, LOST_LOG};
+use millrace_tier::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, LOST_LOG, NO_STORE};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{BrokerId, LeaderEpoch};
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,10 @@ pub(crate) fn advice(cause: &str) -> &'static str {
     } else if cause.contains(LOST_LOG) {
         "Run `millrace topic restore TOPIC --point POINT --as NAME` with a point from before the loss, before it \
          expires. Once those points are gone, `millrace remote clean URL` deletes the records and ends this report."
+    } else if cause.contains(NO_STORE) {
+        "Restore points lack the partitions that this broker leads. Stop all brokers, copy the present store to a \
+         place that they share, and start them with its remote.store.url. If no topic is tiered, you can instead run \
+         `millrace cluster config --set remote.backup.all.enable=false`."
     } else if cause.contains(HELD_BESIDE_ORIGINAL) {
         "Stop this copy. If it must replace its original, stop the original and restart the copy."
     } else if cause.contains(HELD_FOR_WATCH) {

@@ -4,6 +4,7 @@ mod adoption;
 mod check;
 mod owners;
 mod queues;
+mod remote_store;
 pub(crate) mod stores;
 mod switches;
 

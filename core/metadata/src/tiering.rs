@@ -164,7 +164,7 @@ impl Tiering {
 /// A change of the tiering state. Folders and purges also begin as a result of the changes of topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TieringChange {
-    /// Replaces the state of a topic that was just created, by a restore or a snapshot.
+    /// Replaces the state of a topic that a restore or a snapshot has just created, or whose restored folder ends.
     SetTopic(TopicId, TieringRecord),
     /// Sets the first generation of a topic that was just created.
     SetGeneration(TopicId, u32),

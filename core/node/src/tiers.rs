@@ -16,9 +16,9 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(15 * 60);
 /// How long a failed remote read is reported.
 const READ_FAILURE_TTL: Duration = Duration::from_secs(60);
 
-/// Whether the cluster uses its store, and this broker is no mere witness.
+/// Whether this broker has work in the store, and is no mere witness.
 pub(crate) fn needs_store(image: &Image) -> bool {
-    image.tiering().is_used() && image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data)
+    image.uses_store_here() && image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data)
 }
 
 /// The cause of a remote read that has failed lately.
@@ -114,6 +114,11 @@ impl TierTotals {
         let interval = Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs());
         all.points = (directory.store().points(), PointStatus::limit(interval));
         all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
+        if !image.has_uploads() && !directory.store().is_verified() {
+            // No segment waits. Only the executor, which knows the age of the points, has work that stalls.
+            let purge_failure = all.problem.filter(|_| all.points.0.age(now).is_some());
+            return Self { purge_failure, ..Self::default() };
+        }
         all.read_failure = read_failure(&front.remote, now);
         let settings = |view: &PartitionView| image.topic_by_id(view.partition.topic)?.settings.tier.as_deref();
         for view in directory.partitions_where(|view| settings(view).is_some()) {

@@ -16,6 +16,8 @@ use parking_lot::RwLock;
 
 pub(crate) const UNREAD: &str = "the broker has not read the id of the store yet";
 
+/// The cause for which each call fails on a broker without a store.
+pub const NO_STORE: &str = "this broker has no remote.store.url";
 /// The cause of a hold while a broker watches the store (rule B29).
 pub const HELD_FOR_WATCH: &str = "the data directory may be a copy, so the broker watches the store for its original";
 /// The cause of a hold after it has found another writer.

@@ -23,7 +23,9 @@ mod store;
 mod upload;
 mod wire;
 
-pub use health::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, LOST_LOG, PointOrders, PointStatus, StoreHealth};
+pub use health::{
+    EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, LOST_LOG, NO_STORE, PointOrders, PointStatus, StoreHealth,
+};
 pub use manifest::{Anchor, Entry, EpochMark, Manifest, Page};
 pub use memory::MemoryStore;
 pub use name::{Name, PartitionPath};

@@ -231,5 +231,5 @@ impl Shared {
 }
 
 fn no_store() -> Outcome {
-    Err(StoreError { failure: Failure::Refused, cause: "this broker has no remote.store.url".to_owned() })
+    Err(StoreError { failure: Failure::Refused, cause: millrace_tier::NO_STORE.to_owned() })
 }

@@ -13,9 +13,9 @@ use millrace_metadata::{
     Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs, Topic,
 };
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId};
+use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId, TopicPartition};
 
-use super::full_disk::{is_store_full, make_room};
+use super::full_disk::{is_store_full, is_store_local, make_room};
 use super::publish::PointWriter;
 use crate::error::{Error, Result};
 use crate::host::Host;
@@ -70,23 +70,55 @@ pub(super) async fn add_folders(host: &dyn Host) -> Result<()> {
     host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
 }
 
+/// Returns `false` if the cluster refuses [`add_folders`].
+async fn try_add_folders(host: &dyn Host) -> Result<bool> {
+    match add_folders(host).await {
+        Err(Error::Metadata(refusal))
+            if matches!(refusal.code, ErrorCode::InvalidConfig | ErrorCode::PolicyViolation) =>
+        {
+            let cause = refusal.message;
+            tracing::warn!(%cause, "a store of keys or the schemas cannot be tiered, so restore points lack them");
+            Ok(false)
+        }
+        result => result.map(|()| true),
+    }
+}
+
 /// Enters `remote.backup.all.enable` into the metadata, and gives the existing topics their folders (rule B27).
 pub(super) async fn follow_setting(host: &dyn Host) -> Result<()> {
     let image = host.directory().image();
     let (tiering, is_on) = (image.tiering(), image.layers().get(REMOTE_BACKUP_ALL_ENABLE));
+    let has_due_folders = || image.unsorted_topics().any(|topic| tiering.is_folder_due(topic));
+    // Until a restored partition has a leader, only its folder has its records.
+    let is_seeded = |topic: &Topic| {
+        (0..topic.partition_count()).all(|at| host.directory().leader(&TopicPartition::new(topic.id, at)).is_some())
+    };
     let is_due = is_on != tiering.backs_up_all
-        || (tiering.is_used() && image.unsorted_topics().any(|topic| tiering.is_folder_due(topic)));
+        || (tiering.is_used() && (has_stranded(&image) || has_due_folders()) && image.stranded_topics().all(is_seeded));
     if is_due && host.is_executor() && image.membership().supports(Feature::Undo) {
         host.commit(Command::ReportStore(StoreReport::BackUpAll(is_on))).await?;
     }
     Ok(())
 }
 
+fn has_stranded(image: &Image) -> bool {
+    image.stranded_topics().next().is_some()
+}
+
+/// Whether the cluster goes on using its store. A restored topic in a single broker's own store does not count, since
+/// it gives its folder up when another broker joins.
+fn has_lasting_folder(image: &Image) -> bool {
+    let is_restored = |topic: &Topic| topic.tiering.folder.as_ref().is_some_and(|folder| folder.is_restored);
+    image.tiering().backs_up_all
+        || image.unsorted_topics().any(|topic| topic.is_tiered())
+        || (!is_store_local(image) && image.unsorted_topics().any(|topic| is_restored(topic)))
+}
+
 /// Does the work between two points. `followed` is the last metadata epoch that has needed none.
 async fn tend(host: &dyn Host, taker: &mut PointWriter, followed: &mut Option<u64>) {
     let (image, health) = (host.directory().image(), host.directory().store());
     if *followed != Some(image.epoch()) && host.is_executor() && follow_setting(host).await.is_ok() {
-        *followed = Some(image.epoch());
+        *followed = Some(image.epoch()).filter(|_| !has_stranded(&image));
         if !image.membership().supports(Feature::RestorePoints) {
             health.release_purges(image.tiering().purges.keys().cloned().collect());
         }
@@ -130,7 +162,7 @@ pub(crate) async fn run(host: &dyn Host) {
     let (mut schedule, mut retry_at, mut quiet_until) = (None::<Schedule>, Instant::ZERO, Instant::ZERO);
     let is_scheduled = || {
         let image = directory.image();
-        image.tiering().is_used() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
+        image.uses_store_here() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
     };
     let mut followed = None;
     loop {
@@ -154,16 +186,8 @@ pub(crate) async fn run(host: &dyn Host) {
                     return Ok((age, None));
                 }
             }
-            let is_refused = match add_folders(host).await {
-                Err(Error::Metadata(refusal))
-                    if matches!(refusal.code, ErrorCode::InvalidConfig | ErrorCode::PolicyViolation) =>
-                {
-                    let cause = refusal.message;
-                    tracing::warn!(%cause, "a store of keys or the schemas cannot be tiered, so restore points lack them");
-                    true
-                }
-                result => result.map(|()| false)?,
-            };
+            // Tiering the stores and the schemas would keep the store in use for ever after backups are switched off.
+            let is_refused = !(is_wanted || has_lasting_folder(&directory.image())) || !try_add_folders(host).await?;
             let goes_on = || {
                 (is_scheduled() || health.points().wanted.is_some())
                     && !matches!(health.points().orders.erase, Some((_, None)))

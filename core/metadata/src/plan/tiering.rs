@@ -1,22 +1,23 @@
 //! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans the reports about the store.
 
 use millrace_mutation::mutation;
-use millrace_types::ErrorCode;
+use millrace_types::{BrokerId, ErrorCode};
 
 use super::CommandPlan;
 use super::edit::{Configs, invalid};
 use super::restore_topic::{self, MAX_GENERATION};
+use crate::broker::Broker;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE,
-    REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived,
-    is_tiered,
+    REMOTE_SEGMENT_MS, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived, is_tiered,
 };
 use crate::entry::Change;
 use crate::image::Image;
-use crate::membership::Feature;
+use crate::membership::{Feature, OperationKind};
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{MAX_PURGES, StoreReport, TieringChange};
+use crate::tiering::{Folder, MAX_PURGES, StoreReport, TieringChange, TieringRecord};
+use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
 /// The most topics that get or lose their folder in one entry.
@@ -49,13 +50,51 @@ pub(super) fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
     if holds_state(name) {
         return Err(invalid(&format!("The internal topic '{name}' must keep remote.storage.enable=false.")));
     }
-    if image.local().config.configured(REMOTE_STORE_URL).is_none_or(str::is_empty) {
+    if !image.local().config.has_store() {
         return Err(invalid(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
              storage. Start all brokers with the same remote.store.url.",
         ));
     }
-    Ok(())
+    lack(&image.brokers_without_store(), &format!("so topic '{name}' cannot be tiered or restored"))
+        .map_or(Ok(()), |text| Err(invalid(&format!("{text}."))))
+}
+
+/// Refuses an operation that would let brokers without a store lead partitions whose records are uploaded. A drain or a
+/// heal passes, as does the removal of a lost broker, since they keep partitions available.
+pub(super) fn check_operation(image: &Image, kind: OperationKind) -> Outcome<()> {
+    let mut lacking = image.brokers_without_store();
+    let gives_away = |id: BrokerId| {
+        let has_store = |broker: &Broker| broker.holds_data() && !broker.policy.contains_key(Broker::NO_STORE);
+        image.broker(id).is_some_and(has_store) && !image.is_unreachable(id)
+    };
+    match kind {
+        OperationKind::Rebalance { .. } => {}
+        OperationKind::Decommission { broker, .. } if gives_away(broker) => {}
+        OperationKind::Replace { old, new } if gives_away(old) => lacking.retain(|id| *id == new),
+        _ => return Ok(()),
+    }
+    let text = lack(&lacking, "so restore points and tiering would leave the moved partitions out");
+    text.filter(|_| image.wants_uploads()).map_or(Ok(()), |text| {
+        let off = "`millrace cluster config --set remote.backup.all.enable=false`";
+        let text = format!("{text}. If no topic is tiered, you can instead switch backups off: {off}.");
+        Err(ItemError::new(ErrorCode::PolicyViolation, text))
+    })
+}
+
+/// Names the `brokers` without a store, the `consequence` and the remedy. `None` if there are none.
+fn lack(brokers: &[BrokerId], consequence: &str) -> Option<String> {
+    let list = brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let subject = match brokers {
+        [] => return None,
+        [_] => format!("Broker {list} has"),
+        _ => format!("Brokers {list} have"),
+    };
+    Some(format!(
+        "{subject} no remote.store.url, {consequence}. Stop all brokers, copy the present store to a place that they \
+         share, and start them with its remote.store.url. A single broker's store is the folder 'remote' in its data \
+         directory"
+    ))
 }
 
 /// A restore passes, since the deletions that it undoes may have caused the purges.
@@ -140,7 +179,8 @@ pub(super) fn report(image: &Image, ids: &mut TopicIds, report: StoreReport) -> 
         StoreReport::BackUpAll(is_on) if is_on != tiering.backs_up_all => Some(TieringChange::SetBackUpAll(is_on)),
         StoreReport::BackUpAll(_) => {
             let due = image.topics().filter(|topic| tiering.is_folder_due(topic));
-            return reported(due.take(FOLDERS_PER_ENTRY).map(|topic| TieringChange::FollowBackUpAll(topic.id)));
+            let followed = due.take(FOLDERS_PER_ENTRY).map(|topic| TieringChange::FollowBackUpAll(topic.id));
+            return reported(followed.chain(image.stranded_topics().take(FOLDERS_PER_ENTRY).flat_map(give_up_folder)));
         }
         StoreReport::CopyBegins(name, copy) => {
             let planned = restore_topic::begin_copy(image, ids, name, *copy);
@@ -173,6 +213,14 @@ pub(super) fn report(image: &Image, ids: &mut TopicIds, report: StoreReport) -> 
         _ => None,
     };
     reported(change)
+}
+
+/// Turns the folder of a restored topic into an ordinary one, which ends because backups are off.
+fn give_up_folder(topic: &Topic) -> [TieringChange; 2] {
+    let folder = topic.tiering.folder.clone().map(|folder| Box::new(Folder { is_restored: false, ..*folder }));
+    let record =
+        TieringRecord { folder, gone_folder: topic.tiering.gone_folder, first_generation: topic.first_generation };
+    [TieringChange::SetTopic(topic.id, record), TieringChange::FollowBackUpAll(topic.id)]
 }
 
 fn reported(changes: impl IntoIterator<Item = TieringChange>) -> CommandPlan {

@@ -197,3 +197,39 @@ fn the_first_generation_is_stored_beside_the_folder() {
     let record: crate::tiering::TieringRecord = serde_json::from_str(stored).unwrap();
     assert_eq!((record.first_generation, serde_json::to_string(&record).unwrap().as_str()), (3, stored));
 }
+
+/// Registers the brokers 2 and 3, of which the latter has no store.
+fn grow(cluster: &mut Cluster) {
+    let policy = [(crate::Broker::NO_STORE.to_owned(), "true".to_owned())].into();
+    let brokers = [crate::image::tests::broker(2), crate::Broker { policy, ..crate::image::tests::broker(3) }];
+    apply(&mut cluster.image, &Entry::new(brokers.map(Change::RegisterBroker).into())).unwrap();
+}
+
+#[test]
+fn no_planned_operation_gives_uploaded_partitions_to_a_broker_without_a_store() {
+    use crate::membership::OperationKind::{Decommission, Drain, Rebalance, Replace};
+    let [first, second, lacking] = [1, 2, 3].map(BrokerId);
+    let operations = [
+        (Rebalance { replicas: None }, true),
+        (Rebalance { replicas: Some(3) }, true),
+        (Decommission { broker: first, reduce_replicas: false }, true),
+        (Replace { old: first, new: lacking }, true),
+        (Replace { old: first, new: second }, false),
+        (Replace { old: lacking, new: second }, false),
+        (Decommission { broker: lacking, reduce_replicas: false }, false),
+        (Drain { broker: first }, false),
+    ];
+    for (kind, moves_to_it) in operations {
+        for (name, setting) in [("t", ON), ("", "remote.backup.all.enable=true"), ("t", "retention.ms=5")] {
+            let mut cluster = at_level(FEATURE_LEVEL, &[STORE]);
+            set(&mut cluster, name, setting).unwrap();
+            grow(&mut cluster);
+            let refusal = cluster.begin(kind).err().map(|error| error.message);
+            assert_eq!(refusal.is_some(), moves_to_it && setting.starts_with("remote."), "{kind:?} {setting}");
+            assert!(refusal.is_none_or(|text| text.starts_with("Broker 3 has no remote.store.url")));
+        }
+    }
+    let mut cluster = at_level(FEATURE_LEVEL, &[STORE]);
+    grow(&mut cluster);
+    assert!(set(&mut cluster, "t", ON).unwrap_err().starts_with("Broker 3 has no remote.store.url"));
+}
