@@ -69,6 +69,7 @@ async fn render(caller: Caller) -> HttpResponse {
     names::tiers::sample(&caller.node, caller.state.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
+    counter!(names::PROCESS_STALLS).absolute(caller.state.shared.arbiters.watchdog.stalls());
     for (kind, count) in caller.records.readers() {
         gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(gauge_value(count));
     }

@@ -91,7 +91,7 @@ rows! {
     ARBITER_TIMERS = "millrace_arbiter_timers", Gauge, Count, "arbiter",
         "Active timers of an arbiter.";
     ARBITERS_HUNG = "millrace_arbiters_hung", Gauge, Count, "",
-        "Arbiters blocked for more than a second, as by a disk that hangs. Other brokers lead meanwhile.";
+        "Arbiters blocked for seconds, as by a disk that hangs. Other brokers lead meanwhile.";
     BROKER_READY = "millrace_broker_ready", Gauge, Count, "",
         "1 while clients are served. 0 during start and stop, and while the disk hangs.";
     COMPACTION_FAILURES = "millrace_compaction_failures_total", Counter, Count, "",
@@ -268,6 +268,8 @@ rows! {
         "1 while a broker is reachable.";
     PEER_WAITING_REPLICAS = "millrace_peer_waiting_replicas", Gauge, Count, "",
         "Replicas without a leader that wait for their turn to hold an election.";
+    PROCESS_STALLS = "millrace_process_stalls_total", Counter, Count, "",
+        "Times that the whole process has stood still for 400 ms or more. The log has the length of each stall.";
     PRODUCE_WAITING_BYTES = "millrace_produce_waiting_bytes", Gauge, Bytes, "",
         "Bytes of unacknowledged produce requests. A partition with 256 MiB of them refuses others.";
     PRODUCE_WAITING = "millrace_produce_waiting_requests", Gauge, Count, "",
@@ -303,7 +305,7 @@ rows! {
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
         "Calls between brokers that wait for an answer: of transactions, share groups and the HTTP interface.";
     SET_ASIDE_FILES = "millrace_set_aside_files", Gauge, Count, "",
-        "Files with committed records that their partition has lost. `millrace restore` gets them back.";
+        "Files with committed records that their partition has lost. `millrace restore list DIR` shows them.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
         "Share sessions of clients on this broker. At group.share.max.share.sessions, further ones are refused.";
     STORAGE_BUFFERED = "millrace_storage_buffered_bytes", Gauge, Bytes, "",

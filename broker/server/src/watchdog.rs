@@ -12,6 +12,7 @@
 //!
 //! Moving the leaders of a busy arbiter would only add load.
 
+mod stalls;
 mod thread_state;
 
 use std::io;
@@ -24,14 +25,16 @@ use millrace_types::Instant;
 use parking_lot::{Condvar, Mutex};
 
 use crate::clock::Clock;
+use stalls::Stalls;
 use thread_state::ThreadState;
 
 /// How often each arbiter increments its progress counter, and how often the counters are checked.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An arbiter counts as hung once its thread has been blocked for longer than this without incrementing its progress
-/// counter.
-const SILENCE: Duration = Duration::from_secs(1);
+/// An arbiter counts as hung once its thread has been blocked for the session timeout, within these limits. A frozen
+/// filesystem is thus outlasted like any other stall.
+const MIN_BLOCKED: Duration = Duration::from_secs(1);
+const MAX_BLOCKED: Duration = Duration::from_secs(3);
 
 /// The maximum blocked time that one check can add to an arbiter's total. If the gap between two checks is longer, the
 /// whole process or machine was suspended, and that must not count as a hang.
@@ -50,6 +53,7 @@ pub struct Watchdog {
     hung: AtomicUsize,
     /// The number of replicas on a full disk.
     full: AtomicUsize,
+    stalls: AtomicU64,
     stopped: Mutex<bool>,
     stop: Condvar,
 }
@@ -63,6 +67,7 @@ impl Watchdog {
             silent: AtomicUsize::new(0),
             hung: AtomicUsize::new(0),
             full: AtomicUsize::new(0),
+            stalls: AtomicU64::new(0),
             stopped: Mutex::new(false),
             stop: Condvar::new(),
         }
@@ -121,6 +126,11 @@ impl Watchdog {
         self.full.load(Ordering::Acquire)
     }
 
+    /// Returns how often the whole process has stood still.
+    pub fn stalls(&self) -> u64 {
+        self.stalls.load(Ordering::Relaxed)
+    }
+
     /// Whether neither an arbiter nor a replica's disk hangs.
     pub(crate) fn is_well(&self) -> bool {
         !self.is_silent() && self.hung() == 0
@@ -158,14 +168,16 @@ impl Watchdog {
 /// The state of each arbiter at the last check.
 struct Watch {
     last: Instant,
+    max_blocked: Duration,
     /// For each arbiter: its last seen progress counter, and how long its thread has been blocked since the counter
     /// changed.
     seen: Vec<(u64, Duration)>,
 }
 
 impl Watch {
-    fn new(watchdog: &Watchdog, now: Instant) -> Self {
-        Self { last: now, seen: vec![(0, Duration::ZERO); watchdog.beats.len()] }
+    fn new(watchdog: &Watchdog, now: Instant, session_timeout: Duration) -> Self {
+        let max_blocked = session_timeout.clamp(MIN_BLOCKED, MAX_BLOCKED);
+        Self { last: now, max_blocked, seen: vec![(0, Duration::ZERO); watchdog.beats.len()] }
     }
 
     /// Returns the hung arbiters. An arbiter that has not started yet does not count as hung.
@@ -179,7 +191,7 @@ impl Watch {
             } else {
                 (count, Duration::ZERO)
             };
-            if count > 0 && seen.1 > SILENCE {
+            if count > 0 && seen.1 > self.max_blocked {
                 silent.push(arbiter);
             }
         }
@@ -191,16 +203,24 @@ impl Watch {
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub(crate) fn start(watchdog: Arc<Watchdog>, clock: Clock, after_check: impl Fn() + Send + 'static) -> io::Result<()> {
-    Builder::new().name("watchdog".to_owned()).spawn(move || watch_arbiters(&watchdog, clock, after_check)).map(drop)
+pub(crate) fn start(
+    watchdog: Arc<Watchdog>,
+    clock: Clock,
+    session_timeout: Duration,
+    after_check: impl Fn() + Send + 'static,
+) -> io::Result<()> {
+    let watch = move || watch_arbiters(&watchdog, clock, session_timeout, after_check);
+    Builder::new().name("watchdog".to_owned()).spawn(watch).map(drop)
 }
 
-fn watch_arbiters(watchdog: &Watchdog, clock: Clock, after_check: impl Fn()) {
-    let mut watch = Watch::new(watchdog, clock.instant());
+fn watch_arbiters(watchdog: &Watchdog, clock: Clock, session_timeout: Duration, after_check: impl Fn()) {
+    let mut watch = Watch::new(watchdog, clock.instant(), session_timeout);
+    let mut stalls = Stalls::new(clock.now(), CHECK_INTERVAL);
     let (mut silent, mut hung) = (ConditionStart::default(), ConditionStart::default());
     let mut waited = false;
     while watchdog.wait() {
         let now = clock.instant();
+        stalls.report(clock.now(), &watchdog.stalls);
         let arbiters = watch.check(watchdog, now);
         watchdog.silent.store(arbiters.len(), Ordering::Release);
         after_check();
@@ -263,7 +283,7 @@ mod tests {
     #[test]
     fn an_arbiter_whose_counter_stands_still_hangs() {
         let watchdog = Watchdog::new(3);
-        let mut watch = Watch::new(&watchdog, at(0));
+        let mut watch = Watch::new(&watchdog, at(0), Duration::from_millis(400));
         watchdog.beat(0);
         watchdog.beat(1);
         for ms in (100..=1_100).step_by(100) {
@@ -279,9 +299,19 @@ mod tests {
     }
 
     #[test]
+    fn a_frozen_filesystem_is_outlasted_like_a_stall() {
+        for session_timeout in [3, 60].map(Duration::from_secs) {
+            let watchdog = Watchdog::new(1);
+            let mut watch = Watch::new(&watchdog, at(0), session_timeout);
+            watchdog.beat(0);
+            assert_eq!((0..50).find(|tenths| !watch.check(&watchdog, at(100 * tenths)).is_empty()), Some(31));
+        }
+    }
+
+    #[test]
     fn a_computing_arbiter_does_not_hang_and_a_blocked_one_does() {
         let watchdog = Arc::new(Watchdog::new(2));
-        let mut watch = Watch::new(&watchdog, at(0));
+        let mut watch = Watch::new(&watchdog, at(0), Duration::from_millis(400));
         let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let (ready, begun) = std::sync::mpsc::channel();
         let threads = [0, 1].map(|arbiter| {
@@ -313,7 +343,7 @@ mod tests {
     #[test]
     fn a_suspended_process_does_not_hang() {
         let watchdog = Watchdog::new(1);
-        let mut watch = Watch::new(&watchdog, at(0));
+        let mut watch = Watch::new(&watchdog, at(0), Duration::from_millis(400));
         watchdog.beat(0);
         watch.check(&watchdog, at(100));
         for round in 1..4 {

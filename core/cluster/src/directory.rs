@@ -6,6 +6,7 @@ mod contacts;
 mod hints;
 mod leaderless;
 mod observed;
+mod presence;
 mod space;
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use millrace_metadata::Image;
+use millrace_metadata::config::MAX_LOG_BYTES;
 use millrace_replica::{DiskSpace, Generation, PartitionView, ReplyTo};
 use millrace_tier::StoreHealth;
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
@@ -24,6 +26,8 @@ pub use self::contacts::{Contact, Contacts};
 pub use self::hints::{Hint, Hints};
 pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, LeaderlessPartitions};
 pub use self::observed::{GossipState, GossipedLoad, Liveness, ObservedState, Progress};
+pub(crate) use self::presence::Gaps;
+pub use self::presence::Presence;
 pub use self::space::size;
 use crate::vitals::{ClusterClock, Vitals};
 
@@ -48,6 +52,7 @@ pub struct Directory {
     campaigns: Mutex<Campaigns>,
     contacts: Contacts,
     observed: ObservedState,
+    presence: Presence,
     vitals: Arc<Vitals>,
     clock: Arc<ClusterClock>,
     space: Arc<DiskSpace>,
@@ -68,6 +73,7 @@ impl Directory {
             campaigns: Mutex::new(Campaigns::new(ELECTIONS)),
             contacts: Contacts::default(),
             observed: ObservedState::default(),
+            presence: Presence::default(),
             vitals: Arc::default(),
             clock: Arc::default(),
             space: Arc::default(),
@@ -99,6 +105,12 @@ impl Directory {
     #[must_use]
     pub const fn observed(&self) -> &ObservedState {
         &self.observed
+    }
+
+    /// Whether the other brokers may have missed this one.
+    #[must_use]
+    pub const fn presence(&self) -> &Presence {
+        &self.presence
     }
 
     /// The measurements of disks and links, and the brokers that are degraded.
@@ -231,6 +243,7 @@ impl Directory {
     pub fn publish_image(&self, image: Arc<Image>) {
         self.contacts.follow(&self.image.load(), &image);
         self.space.set_reserve(image.defaults().move_reserve_bytes);
+        self.space.set_limit(image.local().config.get(MAX_LOG_BYTES).map(i64::unsigned_abs));
         self.image.store(image);
         self.generation.advance();
     }

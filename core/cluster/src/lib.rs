@@ -21,6 +21,6 @@ pub mod vitals;
 
 pub use directory::{
     Campaigns, Contact, Contacts, Directory, GossipState, GossipedLoad, Granted, Leader, Liveness, ObservedState,
-    Progress, size,
+    Presence, Progress, size,
 };
 pub use frame::Frame;

@@ -29,6 +29,14 @@ pub enum Mutation {
     IgnorePartialFrames,
     /// A broker whose own event loop lags does not extend the session timeout.
     IgnoreLag,
+    /// The time for which a broker has stood still counts as its peers' silence.
+    CountOwnStall,
+    /// A session ends as soon as its peer is silent, so that every short stall deposes leaders.
+    DeposeWhenSilent,
+    /// R29: replicas learn of a stall only after the sessions have run again.
+    AwaitSessionsAfterStall,
+    /// R29: a leader that hears no majority answers acks=1 until its sessions end.
+    IgnoreIsolation,
     /// All partitions that have lost their leader ask for votes at once.
     CampaignAtOnce,
     /// Send queues are unbounded.
@@ -41,6 +49,22 @@ pub enum Mutation {
     IgnoreSlowDisk,
     /// V5: no link makes a broker degraded.
     IgnoreLinks,
+    /// V5: a delay of one second counts as a steady fault.
+    JudgeOneStall,
+    /// V5: a link that is cut for 2 s, or a clock that differs for as long, leads to a verdict.
+    JudgeShortCut,
+    /// V5: the delays just after a stall count as further events.
+    CountAftermath,
+    /// V5: a broker takes its own standstill for a delay of its disk and links.
+    MeasureOwnStall,
+    /// V5: the wait behind a large record counts as a fault.
+    BlameLargeRecord,
+    /// V7: a drain that an operator has ended comes straight back.
+    DrainAgain,
+    /// V9: timestamps must fit the cluster's earlier time although this machine's clock has only just jumped.
+    RefuseAfterSleep,
+    /// V10: a single broker holds deletions back after a proven sleep.
+    DoubtSleep,
     /// V7: all degraded brokers are drained at once.
     DrainAll,
     /// V9: cores get the machine's clock, whatever it shows.
@@ -53,6 +77,14 @@ pub enum Mutation {
     /// Membership P6: a broker is replaced as lost on one broker's view alone. The rule requires that a majority has
     /// been unable to reach it for the whole timeout.
     HealOnOwnView,
+    /// Membership P11: an automatic rebalance begins and goes on whatever else happens in the cluster.
+    RebalanceInTurmoil,
+    /// Membership P11: an automatic rebalance begins soon after an operator has cancelled one.
+    ForgetCancel,
+    /// Membership P11: the pause between automatic rebalances does not grow.
+    RebalanceWithoutPause,
+    /// Membership P12: a leader in a preferred rack hands over to a broker outside these racks.
+    LeaveRacks,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
     /// Membership G9: a datagram is accepted although it was written for an earlier process of the receiver.
@@ -107,6 +139,10 @@ impl Mutation {
         Self::KeepSilent,
         Self::IgnorePartialFrames,
         Self::IgnoreLag,
+        Self::CountOwnStall,
+        Self::DeposeWhenSilent,
+        Self::AwaitSessionsAfterStall,
+        Self::IgnoreIsolation,
         Self::CampaignAtOnce,
         Self::QueueWithoutBound,
         Self::BoundByNumber,

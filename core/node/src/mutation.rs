@@ -15,6 +15,8 @@ pub enum Mutation {
     SalvageAsIntact,
     /// A broker that is cut off keeps the clients that wait for leaders (rule V8).
     KeepClientsWhenCutOff,
+    /// An answer to acks=1 from before a long stall is sent after it (rule R29).
+    SendAnswerFromBeforeStall,
     /// The only replica of a tiered partition begins empty after the loss of its disk (tiered storage B22).
     BeginEmptyAlone,
     /// Replicas are not notified when a broker registers a new data directory.

@@ -1,10 +1,10 @@
 //! Reacts to other replicas that become reachable or unreachable, restart, turn slow, or are reported as the leader
-//! (rules R12, R16, V2).
+//! (rules R12, R16, R29, V2).
 
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, Instant, LeaderEpoch};
+use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset};
 
 use crate::conditions::Conditions;
 use crate::effect::Effect;
@@ -122,6 +122,22 @@ impl Raft {
         }
     }
 
+    /// Takes the latest time at which the other brokers may not have heard this one (rule R29).
+    pub fn set_absent_at(&mut self, at: Instant) {
+        self.state.absent_at = self.state.absent_at.max(at);
+    }
+
+    /// The offset below which a produce with acks=1 may be answered.
+    #[must_use]
+    pub fn answerable(&self) -> Offset {
+        let durable = self.state.acknowledged().offset;
+        let limit = match self.role.as_leader() {
+            Some(leader) => leader.unconfirmed_limit(&self.state),
+            None => limit_of_deposed(self.state.log.high_watermark()),
+        };
+        limit.map_or(durable, |limit| limit.min(durable))
+    }
+
     /// Whether the other voters could elect a leader, and commit, on sound disks (rule V2).
     #[must_use]
     pub fn has_fitter_majority(&self) -> bool {
@@ -138,4 +154,10 @@ impl Raft {
         }
         self.follow(leader, out);
     }
+}
+
+/// A leader may still have waiting requests in the step in which it is deposed.
+#[mutation(AcknowledgeWhenDeposed => None)]
+fn limit_of_deposed(high_watermark: Offset) -> Option<Offset> {
+    Some(high_watermark)
 }

@@ -68,6 +68,16 @@ pub enum Mutation {
     ResignWithoutSuccessor,
     /// V3: a follower that trails the others stays in sync.
     KeepStraggler,
+    /// V3: writes wait for a follower that stands still until it is a straggler.
+    WaitForOverdue,
+    /// V3: one long stall makes a follower a straggler.
+    StallMakesStraggler,
+    /// R29: a leader answers acks=1 by itself right after an absence.
+    AcknowledgeAfterAbsence,
+    /// R29: a leader gives the answers that it has held back when it is deposed.
+    AcknowledgeWhenDeposed,
+    /// R29: the first commit after an absence confirms the leader, although an election may be under way.
+    ConfirmDuringElection,
     /// V4: a straggler leaves the in-sync set although too few replicas remain.
     DropNeededStraggler,
     /// V6: a drained broker keeps leading.
@@ -281,6 +291,11 @@ impl Mutation {
         Self::FixedTimers,
         Self::ResignWithoutSuccessor,
         Self::KeepStraggler,
+        Self::WaitForOverdue,
+        Self::StallMakesStraggler,
+        Self::AcknowledgeAfterAbsence,
+        Self::AcknowledgeWhenDeposed,
+        Self::ConfirmDuringElection,
         Self::DropNeededStraggler,
         Self::LeadDegraded,
         Self::LeadWithoutCommit,

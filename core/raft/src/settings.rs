@@ -49,8 +49,7 @@ pub struct Settings {
     pub unclean_recovery: UncleanRecovery,
     /// Whether such an election skips many epochs, so that every later leader knows that records may be lost (rule C10).
     pub marks_losses: bool,
-    /// How long a peer may be silent before the host reports its session as down. The leader repeats `BeginEpoch` at
-    /// this interval, and resigns after 1.5 times this duration without contact with a majority.
+    /// How long a peer may be silent before the host reports its session as down.
     pub session_timeout: Duration,
     /// How long a candidate waits for votes. Also the base of the backoff after a lost election.
     pub election_timeout: Duration,
@@ -73,6 +72,14 @@ pub struct Settings {
     pub stream_window: usize,
 }
 
+impl Settings {
+    /// The time in which a peer that runs has answered. Messages are repeated after it. The rest of the session timeout
+    /// is only there to outlast a peer's stall.
+    pub(crate) fn answer_timeout(&self) -> Duration {
+        self.session_timeout.min(Duration::from_millis(400))
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -82,7 +89,7 @@ impl Default for Settings {
             flush: FlushMode::Durable,
             unclean_recovery: UncleanRecovery::Unanimous,
             marks_losses: false,
-            session_timeout: Duration::from_millis(400),
+            session_timeout: Duration::from_secs(3),
             election_timeout: Duration::from_millis(300),
             rank_delay: Duration::from_millis(60),
             jitter: Duration::from_millis(20),

@@ -122,7 +122,7 @@ impl Raft {
         self.state.counters
     }
 
-    /// The position up to which the log is as durable as the topic requires. A produce with acks=1 waits only for this.
+    /// The position up to which the log is as durable as the topic requires.
     #[must_use]
     pub fn acknowledged(&self) -> Acknowledged {
         self.state.acknowledged()

@@ -135,7 +135,7 @@ impl Raft {
             out.push(Effect::Send { to, message: Message::EndEpoch(end) });
         }
         state.counters.leadership_ended(why);
-        let until = now.after(state.settings().session_timeout + 2 * state.majority_time());
+        let until = now.after(state.settings().answer_timeout() + 2 * state.majority_time());
         self.transition(Role::Resigned(Resigned::new(until)));
     }
 }

@@ -37,6 +37,8 @@ pub enum Mutation {
     NeverLeadCorrupt,
     /// A disk that hangs is not noticed.
     NeverStalled,
+    /// A flush counts as hanging although the whole process has stood still.
+    BlameDiskForPause,
     /// A leader with a full disk continues to lead.
     LeadFull,
     /// A replica that has lost its producer snapshots leads at once.

@@ -182,6 +182,12 @@ impl Replica {
         self.state.raft.set_conditions(now, conditions);
     }
 
+    /// Takes the latest time at which the other brokers may not have heard this one, before the next event (rule R29).
+    pub fn set_absent_at(&mut self, at: Instant) {
+        self.state.log.set_absent_at(at);
+        self.state.raft.set_absent_at(at);
+    }
+
     /// Takes the milliseconds by which the wall clock of the next event may be ahead (rule V10).
     pub fn set_clock_doubt(&mut self, doubt: i64) {
         self.state.log.set_clock_doubt(doubt);

@@ -4,7 +4,7 @@
 //! | request | waits for | file |
 //! | --- | --- | --- |
 //! | produce with acks=all, transaction marker, copy | the high watermark | `purgatory.rs` |
-//! | produce with acks=1 | this replica alone, as durable as the topic requires | `purgatory.rs` |
+//! | produce with acks=1 | this replica alone, as durable as the topic requires; after an absence also a majority (R29) | `purgatory.rs` |
 //! | deletion of records | the deletion at every in-sync replica: else another leader would bring the records back | `deletions.rs` |
 //! | watch | the high watermark, or another leader | `watchers.rs` |
 //! | a write before this replica leads | the outcome of the election | `early.rs` |
@@ -332,7 +332,7 @@ impl Requests {
         while let Some(request) = self.awaiting_commit.release(high_watermark) {
             produced(&request, state, out);
         }
-        while let Some(request) = self.awaiting_flush.release(state.raft.acknowledged().offset) {
+        while let Some(request) = self.awaiting_flush.release(state.raft.answerable()) {
             produced(&request, state, out);
         }
         // The caller of DeleteRecords may ask for the last stable offset next.

@@ -57,7 +57,8 @@ impl Arbiters {
             arbiters.push(arbiter);
         }
         let server = Arc::clone(shared);
-        watchdog::start(Arc::clone(&shared.arbiters.watchdog), shared.clock, move || {
+        let session_timeout = shared.node.settings.peer_session_timeout;
+        watchdog::start(Arc::clone(&shared.arbiters.watchdog), shared.clock, session_timeout, move || {
             if server.leaves_clients() {
                 server.clients.hang_ups.hang_up_all();
             }

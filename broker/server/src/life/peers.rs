@@ -72,6 +72,7 @@ impl Identity {
 
 /// Builds everything needed to start the sessions with other brokers; `None` if `peer.listener` is off.
 pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
+    shared.node.directory.clock().prove_sleep_by(crate::clock::time_asleep);
     // A broker without sessions is alone with its clock.
     shared.node.directory.clock().start(shared.peers.queues.is_none());
     let (queue, arrivals) = shared.peers.queues.as_ref()?;
@@ -148,7 +149,7 @@ fn tuned(settings: &Settings) -> PeerSettings {
     PeerSettings {
         channels: settings.replica_fetchers,
         session_timeout,
-        keepalive: (session_timeout / KEEPALIVES_PER_TIMEOUT).max(Duration::from_millis(1)),
+        keepalive: (session_timeout / KEEPALIVES_PER_TIMEOUT).min(PeerSettings::default().keepalive),
         wal_heartbeat: Some(WAL_HEARTBEAT_INTERVAL),
         has_vitals: true,
         catch_up_rate: settings.catch_up_bytes_per_second,

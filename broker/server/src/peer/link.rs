@@ -328,6 +328,11 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
+    // TCP doubles its pause after each lost retransmission, so an outage of 1.7 s would last for 3.3 s and end the
+    // session. With this option, the first pauses of a connection with few bytes in flight stay short. It only helps,
+    // and some sandboxes lack it.
+    #[cfg(target_os = "linux")]
+    let _optional = socket2::SockRef::from(stream).set_tcp_thin_linear_timeouts(true);
     millrace_storage::platform::set_user_timeout(std::os::fd::AsFd::as_fd(stream), USER_TIMEOUT)
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::config::BROKER_DEGRADED_DRAIN_ENABLE;
+use millrace_mutation::mutation;
 use millrace_raft::{FetchResponse, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random};
@@ -233,6 +234,9 @@ impl Sessions {
     /// Handles an I/O result for one peer, and rejects any received fetches for replicas that this broker does not
     /// host.
     fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
+        if let (PeerEvent::Frame { frame, .. }, Some(monitor)) = (&event, &mut self.monitor) {
+            monitor.carried(now, frame.len());
+        }
         let has_session = |this: &Self| this.peers.get(&broker).is_some_and(|peer| peer.session().is_some());
         let (first, had_session) = (out.len(), has_session(self));
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
@@ -330,6 +334,14 @@ impl Sessions {
         self.wal_heartbeat(now, out);
     }
 
+    /// Whether a partition may be about to lose its majority: a peer is silent, and a second one is not heard either.
+    /// Peers without a session are not enough, since they may be down for days.
+    #[mutation(IgnoreIsolation => false)]
+    fn is_isolated(&self, now: Instant) -> bool {
+        let unheard = || self.peers.values().filter(|peer| peer.session().is_none() || peer.is_silent(now));
+        self.peers.values().any(|peer| peer.is_silent(now)) && unheard().count() >= 2
+    }
+
     fn schedule(&mut self, out: &mut Vec<SessionsEffect>) {
         let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
         let deadline = deadline.min(self.wal_heartbeat_deadline());
@@ -347,6 +359,7 @@ impl Core for Sessions {
 
     fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
         let (raw, now) = (now, now.instant);
+        self.directory.presence().note(raw, self.settings.gaps());
         match event {
             // The closure has nothing to do: `with_each_peer` itself starts the dials that are due for each peer.
             SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
@@ -369,6 +382,7 @@ impl Core for Sessions {
             SessionsEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
             SessionsEvent::Send { partition, to, message, records, catch_up } => {
+                self.monitor.iter_mut().for_each(|monitor| monitor.carried(now, records.len()));
                 let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
                 if let Some(peer) = self.peers.get_mut(&to.broker) {
                     peer.send(now, message, catch_up, &mut Output::new(out, &mut self.replicas));
@@ -386,7 +400,7 @@ impl Core for Sessions {
             SessionsEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
             SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
             SessionsEvent::PermitsChanged => self.replicas.start_campaigns(now, out),
-            SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
+            SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(now, lag)),
             SessionsEvent::Timer(delivered_until) => {
                 self.timer_fired(now, delivered_until, out);
                 self.measure(raw, out);
@@ -396,6 +410,9 @@ impl Core for Sessions {
                     self.with_peer(now, from.key.broker, out, |peer, out| peer.send_vitals(now, answer, None, out));
                 }
             }
+        }
+        if self.is_isolated(now) {
+            self.directory.presence().note_isolation(now);
         }
         self.schedule(out);
     }

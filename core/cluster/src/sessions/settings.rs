@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_types::{BrokerId, DirectoryId};
 
 use super::codec::StartId;
-use crate::directory::ELECTIONS;
+use crate::directory::{ELECTIONS, Gaps};
 
 /// The identity of this broker process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct PeerSettings {
     /// Whether the broker measures disks, links and clocks (rule V1). The disk needs WAL heartbeats for that.
     pub has_vitals: bool,
     /// The time limit of a dial or a handshake. A session also ends if one of its channels is disconnected for this
-    /// long.
+    /// long, or for the session timeout if that is longer.
     pub handshake_timeout: Duration,
     /// The initial backoff between two dials; it doubles with each failure. The actual pause is random, between half of
     /// the backoff and all of it.
@@ -69,11 +69,26 @@ pub struct PeerSettings {
     pub elections: usize,
 }
 
+impl PeerSettings {
+    /// A peer is *silent* after this long without a byte. Its session outlasts that, since the peer may only stall.
+    pub(crate) fn silence(&self) -> Duration {
+        self.session_timeout.min(4 * self.keepalive)
+    }
+
+    /// A peer's last keepalive may be one interval older than the beginning of a stall.
+    pub(crate) fn gaps(&self) -> Gaps {
+        Gaps {
+            absence: self.silence().saturating_sub(self.keepalive),
+            session: self.session_timeout.saturating_sub(self.keepalive),
+        }
+    }
+}
+
 impl Default for PeerSettings {
     fn default() -> Self {
         Self {
             channels: 2,
-            session_timeout: Duration::from_millis(400),
+            session_timeout: Duration::from_secs(3),
             keepalive: Duration::from_millis(100),
             wal_heartbeat: None,
             has_vitals: false,

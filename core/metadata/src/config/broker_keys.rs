@@ -247,8 +247,8 @@ keys! {
         "The address on which the broker listens for other brokers, as host:port, or 'off' for none. By default it has the host of the first listener, and the port of the last start, else 9792, else a free one. With 'cluster.file' it must be the address in that file, or an empty host with the same port.")
         .decided_at_start();
     PEER_SESSION_TIMEOUT_MS: i64 = key("peer.session.timeout.ms",
-        Kind::Int(Number { default: Some(400), min: 100, max: 60_000 }),
-        "Time without data from another broker after which it counts as unreachable and its partitions get other leaders. A part of a long message counts as data. Brokers send a keepalive four times in this interval.")
+        Kind::Int(Number { default: Some(3_000), min: 100, max: 60_000 }),
+        "Time without data from another broker after which it counts as unreachable and its partitions get other leaders. A broker whose process ends is replaced at once. The default outlasts a stall of 2 s; 400 replaces a halted broker sooner, but then every short stall causes elections.")
         .unit(Unit::Millis);
     PRODUCER_IDS_MAX_PER_PARTITION: i64 = key("producer.ids.max.per.partition", int(1, 100_000),
         "The most idempotent producers that one partition remembers. Near the limit, idle ones expire after 15 to 40 \

@@ -81,8 +81,10 @@ impl HostedPartition {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
         let directory = &host.context().front.directory;
+        let absent_at = directory.presence().absent_at(now);
         let (now, doubt) = directory.clock().read(now);
         if let Member::Replica(core, _) = &mut self.member {
+            core.set_absent_at(absent_at);
             core.set_clock_doubt(doubt);
             let generation = directory.generation();
             if generation != self.owner_at.0 {

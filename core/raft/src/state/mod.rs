@@ -17,7 +17,7 @@ mod writes;
 
 use std::sync::Arc;
 
-use millrace_types::{LeaderEpoch, Random};
+use millrace_types::{Instant, LeaderEpoch, Random};
 
 pub(crate) use election::restraint;
 pub(crate) use log::Log;
@@ -57,6 +57,8 @@ pub(crate) struct State {
     streams: u32,
     /// `None` if the host measures nothing.
     pub(crate) conditions: Option<Arc<Conditions>>,
+    /// The latest time at which the other voters may not have heard this broker (rule R29).
+    pub(crate) absent_at: Instant,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,
     pub(crate) copying: CompactionState,
@@ -83,6 +85,7 @@ impl State {
             is_ineligible: false,
             streams: 0,
             conditions: None,
+            absent_at: Instant::ZERO,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
             log,
             copying: CompactionState::default(),

@@ -20,6 +20,8 @@ struct Trio {
     flush: [u64; 3],
     round_trip: u64,
     dead: Option<usize>,
+    /// The replica that stands still. Its events wait.
+    stalled: Option<usize>,
     /// The replica whose messages with records are lost.
     black_hole: Option<usize>,
     now: u64,
@@ -117,7 +119,8 @@ impl Trio {
     fn run(&mut self, millis: u64) {
         for _ in 0..millis / 10 {
             self.now += 10;
-            for at in 0..3 {
+            let stalled = self.stalled;
+            for at in (0..3).filter(|at| stalled != Some(*at)) {
                 if self.rafts[at].deadline() <= NOW.after(Duration::from_millis(self.now)) {
                     self.step(at, Event::Timer);
                 }
@@ -127,7 +130,7 @@ impl Trio {
             }
             while let Some(due) = self.events.first_entry().filter(|due| due.key().0 <= self.now) {
                 let (at, event) = due.remove();
-                self.step(at, event);
+                if stalled == Some(at) { self.after(10, at, event) } else { self.step(at, event) }
             }
         }
     }
@@ -226,6 +229,44 @@ fn a_straggler_leaves_until_it_keeps_pace() {
 }
 
 #[test]
+fn a_stalled_follower_leaves_quickly_and_returns_at_once() {
+    for (min_in_sync, during) in [(2, 2), (3, 3)] {
+        let mut trio = Trio::new(min_in_sync);
+        for _ in 0..5 {
+            trio.stalled = Some(2);
+            trio.run(420);
+            assert_eq!((trio.in_sync(), trio.unacknowledged() == 0), (during, during == 2));
+            trio.run(1_600);
+            trio.stalled = None;
+            trio.run(100);
+            assert_eq!((trio.leader(), trio.in_sync(), trio.unacknowledged()), (Some(0), 3, 0));
+            trio.run(5_000);
+        }
+    }
+}
+
+#[test]
+fn a_leader_answers_only_committed_records_after_an_absence() {
+    let mut trio = Trio { round_trip: 40, ..Trio::new(2) };
+    let is_ahead = |trio: &Trio| trio.rafts[0].answerable() > trio.rafts[0].high_watermark();
+    for _ in 0..2 {
+        trio.run(100);
+        assert!(is_ahead(&trio));
+        trio.rafts[0].set_absent_at(NOW.after(Duration::from_millis(trio.now)));
+        for _ in 0..300 {
+            assert_eq!(trio.rafts[0].answerable(), trio.rafts[0].high_watermark());
+            trio.run(10);
+        }
+    }
+
+    trio.black_hole = Some(0);
+    trio.run(5_000);
+    assert!(!is_ahead(&trio), "time alone confirms nothing");
+    trio.step(0, Event::Resign);
+    assert!(!is_ahead(&trio));
+}
+
+#[test]
 fn a_straggler_stays_or_returns_if_it_is_needed() {
     for min_in_sync in [2, 3] {
         let mut trio = Trio { flush: [0, 0, 400], ..Trio::new(min_in_sync) };
@@ -319,6 +360,11 @@ fn broken_rules_are_noticed() {
             (Mutation::FixedTimers, a_failover_takes_one_election_at_any_speed),
             (Mutation::ResignWithoutSuccessor, only_sound_disks_are_fitter),
             (Mutation::KeepStraggler, a_straggler_leaves_until_it_keeps_pace),
+            (Mutation::WaitForOverdue, a_stalled_follower_leaves_quickly_and_returns_at_once),
+            (Mutation::StallMakesStraggler, a_stalled_follower_leaves_quickly_and_returns_at_once),
+            (Mutation::AcknowledgeAfterAbsence, a_leader_answers_only_committed_records_after_an_absence),
+            (Mutation::AcknowledgeWhenDeposed, a_leader_answers_only_committed_records_after_an_absence),
+            (Mutation::ConfirmDuringElection, a_leader_answers_only_committed_records_after_an_absence),
             (Mutation::DropNeededStraggler, a_straggler_stays_or_returns_if_it_is_needed),
             (Mutation::LeadDegraded, a_drained_replica_hands_over_and_leads_only_as_a_last_resort),
             (Mutation::SplitPair, the_lower_replica_of_a_pair_leads_after_a_cut_and_the_survivor_after_a_death),

@@ -69,7 +69,7 @@ fn a_voter_counts_only_after_its_recovery() {
 fn a_lost_probe_is_sent_again_and_other_epochs_confirm_nothing() {
     let (mut leader, mut follower) = elected();
     let (epoch, probe) = (leader.epoch(), step(&mut leader, Event::Probe));
-    assert_eq!(leader.deadline(), NOW.after(Settings::default().session_timeout / 4));
+    assert_eq!(leader.deadline(), NOW.after(Settings::default().answer_timeout() / 4));
     assert_eq!(fire(&mut leader), probe);
     let answer = |epoch| vec![Message::Probe(Probe { epoch, number: 1, is_answer: true })];
     deliver(&mut leader, instance(2), answer(epoch - 1));

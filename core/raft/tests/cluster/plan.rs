@@ -237,7 +237,8 @@ impl Plan {
     /// The options for a scripted run, without random faults. Every message, write and flush takes one millisecond.
     pub(crate) fn scripted(voters: usize) -> Self {
         let mut plan = Self::draw(0, Some(Profile::Calm));
-        let settings = Settings { jitter: Duration::ZERO, ..Settings::default() };
+        let session_timeout = Duration::from_millis(400);
+        let settings = Settings { jitter: Duration::ZERO, session_timeout, ..Settings::default() };
         plan.is_ordered = false;
         (plan.voters, plan.settings, plan.faults_until) = (voters, settings, u64::MAX);
         (plan.delay, plan.write, plan.flush) = ((1_000, 1_000), (1_000, 1_000), (1_000, 1_000));

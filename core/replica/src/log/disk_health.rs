@@ -21,6 +21,8 @@ use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
 pub(crate) const STALL_THRESHOLD: Duration = Duration::from_secs(3);
+/// The time that the disk gets after the process has stood still, to report the work that was under way.
+const RESUME_TIME: Duration = Duration::from_millis(500);
 /// The disk counts as full once appends have been failing for lack of space for this long.
 ///
 /// The disk counts as having space again when the last failure is this long ago and an append has succeeded since.
@@ -36,6 +38,8 @@ pub(super) struct DiskHealth {
     flush: PendingIo,
     write: PendingIo,
     hangs: bool,
+    /// No hang begins before this time.
+    excused_until: Instant,
     /// The milliseconds that a flush may spend behind earlier ones, on a disk that is slow and does not hang.
     queueing_ms: u16,
     /// Whether the last append could not open its segment.
@@ -120,7 +124,8 @@ impl DiskHealth {
     }
 
     fn overdue_at(&self) -> Instant {
-        self.flush.overdue_at().min(self.write.overdue_at()).after(Duration::from_millis(self.queueing_ms.into()))
+        let queueing = Duration::from_millis(self.queueing_ms.into());
+        self.flush.overdue_at().min(self.write.overdue_at()).after(queueing).max(self.excused_until)
     }
 
     fn is_full(&self) -> bool {
@@ -138,6 +143,14 @@ impl LogWriter {
     /// Takes the time of the broker's last flush. A replica's flush can wait for one that is under way, and need two.
     pub(crate) fn set_flush_time(&mut self, time: Duration) {
         self.health.queueing_ms = u16::try_from(2 * time.min(STALL_THRESHOLD).as_millis()).unwrap_or(u16::MAX);
+    }
+
+    /// Takes the latest time at which the process may have stood still, which is no fault of the disk.
+    #[mutation(BlameDiskForPause)]
+    pub(crate) fn set_absent_at(&mut self, at: Instant) {
+        if !self.health.hangs {
+            self.health.excused_until = at.after(RESUME_TIME);
+        }
     }
 
     /// Whether the disk hangs.

@@ -47,6 +47,26 @@ fn a_leader_whose_flush_hangs_resigns() {
     a_hung_flush();
 }
 
+/// A flush is under way while the process stands still until shortly after the time limit of a hang.
+fn a_flush_across_a_pause() {
+    let mut cluster = Cluster::led(41, 3, small_segments(), 2);
+    write(&mut cluster, 0);
+    let leader = cluster.leader().expect("a leader");
+    cluster.nodes[leader].hold = true;
+    cluster.produce(leader, batch(&["waits"]), Acks::All, Instant::NEVER);
+    cluster.run(2_900);
+    let now = cluster.now.instant;
+    cluster.nodes[leader].replica.as_mut().expect("it runs").set_absent_at(now);
+    cluster.run(400);
+    assert!(!cluster.view(leader).is_hung() && cluster.leader() == Some(leader));
+    cluster.run_until("it hangs", |cluster| cluster.view(leader).is_hung());
+}
+
+#[test]
+fn a_pause_of_the_process_is_no_hang_of_the_disk() {
+    a_flush_across_a_pause();
+}
+
 #[test]
 fn a_replica_whose_disk_hangs_asks_for_no_votes() {
     let mut cluster = Cluster::led(42, 3, small_segments(), 2);
@@ -222,6 +242,7 @@ fn a_broken_rule_of_full_and_hung_disks_is_noticed() {
         "a_broken_rule_of_full_and_hung_disks_is_noticed",
         &[
             (Mutation::NeverStalled, a_hung_flush),
+            (Mutation::BlameDiskForPause, a_flush_across_a_pause),
             (Mutation::LeadFull, a_full_leader),
             (Mutation::NoPause, a_full_follower),
         ],

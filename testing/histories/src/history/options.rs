@@ -10,7 +10,7 @@ use super::faults::Kind;
 use super::network::NetworkKind;
 
 /// Default of `--stale`, in milliseconds. An isolated leader can report outdated offsets until it resigns. It resigns
-/// after 1.5 times `peer.session.timeout.ms`, which is 400 by default.
+/// at most this long after the others can have elected its successor (rule R17).
 const STALE_MS: &str = "600";
 
 /// Record histories of client processes under faults, and check them.

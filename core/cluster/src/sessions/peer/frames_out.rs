@@ -12,7 +12,7 @@ use crate::sessions::event::{LinkId, SocketEffect};
 impl Peer {
     /// Writes the queued messages of `channel`, as far as its send window and rate limit allow.
     pub(super) fn write_queued(&mut self, now: Instant, channel: u8, out: &mut Output<'_>) {
-        let timeout = self.settings.session_timeout;
+        let timeout = self.settings.silence();
         loop {
             if let Some(link) = self.links.get_mut(usize::from(channel)) {
                 link.responses.settle(now, link.unwritten, timeout);

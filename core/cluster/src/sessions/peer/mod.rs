@@ -3,7 +3,7 @@
 //! Three measures keep fetch responses from filling a queue:
 //!
 //! - If a follower repeats a fetch, the leader's broker drops the second response while the first is queued, and for
-//!   one session timeout after it has written the first to the socket. In a stream (R25), the leader does not answer a
+//!   400 ms after it has written the first to the socket. In a stream (R25), the leader does not answer a
 //!   repeated fetch at all.
 //! - A leader delays its responses to an in-sync follower while 128 MiB are queued for the follower's broker. For other
 //!   followers, it does so from 64 MiB on.

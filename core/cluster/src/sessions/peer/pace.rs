@@ -74,10 +74,12 @@ impl Quota {
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     lag: Duration,
+    /// The end of the last stall of the event loop.
+    resumed: Instant,
 }
 
 impl Health {
-    /// The maximum factor by which lag extends the session timeout.
+    /// The maximum factor by which lag extends the time after which a peer is silent.
     const SCALE_MAX: u32 = 4;
 
     /// Records a lag sample. The estimate rises to a higher sample at once, but falls by at most half per sample.
@@ -86,13 +88,23 @@ impl Health {
         self.lag = lag.max(self.lag / 2);
     }
 
-    /// Returns how long a connection may be silent: `session_timeout * (1 + lag / keepalive)`, but at most `SCALE_MAX`
-    /// times the session timeout.
+    /// Returns the part of a stall of the event loop that no earlier sample has reported. A short lag is no stall.
+    #[mutation(CountOwnStall => Duration::ZERO)]
+    pub(crate) fn new_stall(&mut self, now: Instant, lag: Duration, settings: &PeerSettings) -> Duration {
+        if lag < settings.silence() {
+            return Duration::ZERO;
+        }
+        lag.min(now.since(std::mem::replace(&mut self.resumed, now)))
+    }
+
+    /// Returns how long a connection may be silent: the session timeout, or `silence * (1 + lag / keepalive)` if that
+    /// is longer. The factor is at most `SCALE_MAX`.
+    #[mutation(DeposeWhenSilent => settings.silence())]
     pub(crate) fn timeout(&self, settings: &PeerSettings) -> Duration {
-        let (timeout, interval) = (settings.session_timeout, micros(settings.keepalive).max(1));
+        let (timeout, interval) = (settings.silence(), micros(settings.keepalive).max(1));
         let extra = u128::from(micros(timeout)) * u128::from(micros(self.lag)) / u128::from(interval);
         let extra = Duration::from_micros(u64::try_from(extra).unwrap_or(u64::MAX));
-        timeout.saturating_add(extra).min(timeout * Self::SCALE_MAX)
+        timeout.saturating_add(extra).min(timeout * Self::SCALE_MAX).max(settings.session_timeout)
     }
 }
 
@@ -138,12 +150,14 @@ mod tests {
 
     #[test]
     fn a_loop_that_lags_waits_longer_and_not_for_ever() {
-        let (settings, mut health) = (PeerSettings::default(), Health::default());
+        let settings = PeerSettings { session_timeout: Duration::from_millis(400), ..PeerSettings::default() };
+        let mut health = Health::default();
         assert_eq!(health.timeout(&settings).as_millis(), 400);
         health.observe(Duration::from_millis(50));
         assert_eq!(health.timeout(&settings).as_millis(), 600);
         health.observe(Duration::from_secs(9));
         assert_eq!(health.timeout(&settings).as_millis(), 1_600);
+        assert_eq!(health.timeout(&PeerSettings::default()).as_millis(), 3_000);
         (0..12).for_each(|_| health.observe(Duration::ZERO));
         assert!(health.timeout(&settings).as_millis() < 420, "a stall is forgotten");
     }

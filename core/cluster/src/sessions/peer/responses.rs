@@ -41,7 +41,7 @@ pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
 }
 
 /// The fetch responses in flight on one connection. A response counts as in flight from when it is queued until one
-/// session timeout after it was written to the socket.
+/// short time (400 ms) after it was written to the socket.
 #[derive(Debug, Default)]
 pub(crate) struct Responses {
     /// The latest response to each follower: its message number, and the fetch that it answers.

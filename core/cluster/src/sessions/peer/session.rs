@@ -243,10 +243,9 @@ impl Peer {
     /// Closes the connections that have timed out. Timeouts are checked against `delivered_until` rather than `now`,
     /// because the host may not yet have delivered input that arrived later.
     pub(super) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
-        let timeout = self.health.timeout(&self.settings);
         for channel in 0..=self.catch_up_channel() {
             let Some(link) = self.links.get(usize::from(channel)) else { continue };
-            if is_silent(link, timeout, delivered_until) {
+            if has_timed_out(link, self.silent_until(link), delivered_until) {
                 self.lose(now, channel, "silent for too long", true, out);
             } else if link.until() <= delivered_until {
                 self.lose(now, channel, "the handshake timed out", true, out);
@@ -264,8 +263,8 @@ fn report_loss(broker: BrokerId, lost: MessageLoss, out: &mut Output<'_>) {
     out.replicas.refetch(broker, |partition| lost.covers(partition), out.effects);
 }
 
-/// Whether an open connection has received nothing for `timeout`, not even a keepalive.
+/// Whether an open connection has received nothing until its `deadline`, not even a keepalive.
 #[mutation(KeepSilent => false)]
-fn is_silent(link: &Link, timeout: Duration, delivered_until: Instant) -> bool {
-    link.open().is_some() && link.last_received.after(timeout) <= delivered_until
+fn has_timed_out(link: &Link, deadline: Instant, delivered_until: Instant) -> bool {
+    link.open().is_some() && deadline <= delivered_until
 }

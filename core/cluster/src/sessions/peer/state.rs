@@ -164,8 +164,28 @@ impl Peer {
         (0..=self.catch_up_channel()).for_each(|channel| self.write_queued(now, channel, out));
     }
 
-    pub(crate) fn observe_lag(&mut self, lag: Duration) {
+    /// Takes the lag of the event loop. The time for which it has stood still does not count as the peer's silence.
+    pub(crate) fn observe_lag(&mut self, now: Instant, lag: Duration) {
         self.health.observe(lag);
+        let stall = self.health.new_stall(now, lag, &self.settings);
+        if !stall.is_zero() {
+            for link in &mut self.links {
+                link.last_received = link.last_received.after(stall).min(now).max(link.last_received);
+            }
+        }
+    }
+
+    /// Whether the session is up, but the peer has missed several keepalives.
+    pub(crate) fn is_silent(&self, now: Instant) -> bool {
+        self.up && self.last_received.after(self.settings.silence()) <= now
+    }
+
+    /// When an open connection is closed unless bytes arrive. After a short outage, TCP resumes a busy connection
+    /// later than an idle one. So bytes on another connection give it half a timeout more.
+    pub(super) fn silent_until(&self, link: &Link) -> Instant {
+        let timeout = self.health.timeout(&self.settings);
+        let longest = link.last_received.after(timeout.max(self.settings.session_timeout * 3 / 2));
+        link.last_received.max(self.last_received).after(timeout).min(longest)
     }
 
     pub(crate) fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
@@ -252,7 +272,7 @@ impl Peer {
         };
         let answer = fetch_key(&message);
         let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
-        link.responses.settle(now, link.unwritten, self.settings.session_timeout);
+        link.responses.settle(now, link.unwritten, self.settings.silence());
         if answer.is_some_and(|(follower, fetch_key)| link.responses.is_in_flight(&follower, fetch_key)) {
             self.counters.repeated += 1;
             return;
@@ -327,7 +347,7 @@ impl Peer {
 
     fn written(&mut self, now: Instant, connection: u64, bytes: usize, out: &mut Output<'_>) {
         let Some(channel) = self.channel_of_connection(connection) else { return };
-        let timeout = self.settings.session_timeout;
+        let timeout = self.settings.silence();
         if let Some(link) = self.link(channel) {
             link.unwritten = link.unwritten.saturating_sub(bytes);
             link.responses.settle(now, link.unwritten, timeout);
@@ -337,12 +357,11 @@ impl Peer {
 
     /// The earliest time at which a timeout, a dial or a rate-limited write is due.
     fn deadline(&self, now: Instant) -> Instant {
-        let timeout = self.health.timeout(&self.settings);
         let links = self.links.iter().zip(0_u8..).map(|(link, channel)| match link.state {
             LinkState::Open { .. } => {
                 // Set a timer only if the rate limit delays the next write. Otherwise `end_turn` does the write.
                 let ready = Some(self.quota_ready(channel)).filter(|ready| *ready > now);
-                link.last_received.after(timeout).min(ready.unwrap_or(Instant::NEVER))
+                self.silent_until(link).min(ready.unwrap_or(Instant::NEVER))
             }
             LinkState::Idle { again } => self.due(channel, again).min(self.missing_until(channel)),
             _ => link.until().min(self.missing_until(channel)),
@@ -358,8 +377,9 @@ impl Peer {
 
     /// The time at which the session ends if this channel stays disconnected.
     pub(super) fn missing_until(&self, channel: u8) -> Instant {
+        let limit = self.settings.handshake_timeout.max(self.settings.session_timeout);
         match self.links.get(usize::from(channel)) {
-            Some(link) if self.up && link.open().is_none() => link.missing_since.after(self.settings.handshake_timeout),
+            Some(link) if self.up && link.open().is_none() => link.missing_since.after(limit),
             _ => Instant::NEVER,
         }
     }

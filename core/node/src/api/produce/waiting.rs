@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceResponse, TopicName};
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
-use millrace_replica::PartitionOp;
+use millrace_replica::{Acks, PartitionOp};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 use uuid::Uuid;
@@ -40,6 +41,7 @@ const PARTITION_BYTES: usize = 600;
 /// A call to a replica, and the response entry that its answer fills in.
 struct Slot {
     token: u64,
+    sent: Instant,
     append: Append,
     response_index: ResponseIndex,
     /// Whether the batch may wait for the deletion of a key.
@@ -195,7 +197,8 @@ impl PendingProduce {
                     self.recheck = cx.now.instant.after(RECHECK);
                 }
                 let op = PartitionOp::Produce { batches, token, at, acks, deadline };
-                self.slots.push(Slot { token: cx.call_partition(partition, op), append, response_index, may_wait });
+                let token = cx.call_partition(partition, op);
+                self.slots.push(Slot { token, sent: cx.now.instant, append, response_index, may_wait });
             }
             Admission::Refuse(batch, result) => self.conclude(cx, batch.append, batch.response_index, result),
             Admission::Asked => {}
@@ -282,10 +285,30 @@ impl PendingProduce {
         if self.wait.is_some() { Ok(Resume::Wait) } else { self.reply(cx) }
     }
 
+    /// Takes back the acknowledgements that a replica has given by itself before the process stood still for long. The
+    /// other brokers may have elected leaders without these records (rule R29).
+    #[mutation(SendAnswerFromBeforeStall)]
+    fn withdraw_stale_answers(&mut self, cx: &Context<'_>) {
+        let directory = cx.directory;
+        for slot in self.slots.iter().filter(|slot| slot.append.acks == Acks::Leader) {
+            if directory.presence().has_outlasted_sessions(slot.sent, cx.now.instant)
+                && let Some(entry) = entry_of(&mut self.response, slot.response_index)
+                && entry.error_code == 0
+                && !directory
+                    .partition(&slot.append.partition)
+                    .is_some_and(|view| view.leader_epoch().is_some() && entry.base_offset < view.log.high_watermark())
+            {
+                let result = PartitionResult::refused(ErrorCode::RequestTimedOut);
+                *entry = result.response(cx.version, entry.index, &mut self.named);
+            }
+        }
+    }
+
     fn reply(&mut self, cx: &Context<'_>) -> Result<Resume, WireError> {
+        self.withdraw_stale_answers(cx);
         let mut leaders = Leaders::default();
         for (partition, response_index) in std::mem::take(&mut self.led_elsewhere) {
-            if let Some(entry) = self.entry(response_index) {
+            if let Some(entry) = entry_of(&mut self.response, response_index) {
                 respond::add_leader(cx, partition, &mut leaders, entry);
             }
         }
@@ -312,7 +335,7 @@ impl PendingProduce {
         self.failed |= result.is_error();
         self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
         let response = result.response(cx.version, partition.partition, &mut self.named);
-        if let Some(entry) = self.entry(response_index) {
+        if let Some(entry) = entry_of(&mut self.response, response_index) {
             *entry = response;
         }
         self.left -= 1;
@@ -321,11 +344,11 @@ impl PendingProduce {
     fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.left == 0 { self.finish(cx) } else { Ok(Resume::Wait) }
     }
+}
 
-    fn entry(&mut self, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
-        let (topic, partition) = response_index;
-        self.response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
-    }
+fn entry_of(response: &mut ProduceResponse, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
+    let (topic, partition) = response_index;
+    response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
 }
 
 impl Waiting for PendingProduce {

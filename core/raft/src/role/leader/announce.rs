@@ -13,7 +13,7 @@ use crate::state::{State, restraint};
 
 impl Leader {
     /// Sends `BeginEpoch` to members that are not fetching: right after the election, and again whenever a member has
-    /// not fetched for a session timeout. The pause grows while no member fetches.
+    /// not fetched for a while. The pause grows while no member fetches.
     pub(super) fn announce(&mut self, now: Instant, state: &State, out: &mut Vec<Effect>) {
         let is_due = self.announce_at <= now;
         let is_absent = |key: &ReplicaKey| self.progress.get(key).is_none_or(|progress| progress.waiting().is_none());
@@ -29,7 +29,7 @@ impl Leader {
             self.unanswered = self.unanswered.saturating_add(1);
         }
         let planned = if is_due { Instant::NEVER } else { self.announce_at };
-        let pause = state.settings().session_timeout * restraint(self.unanswered);
+        let pause = state.settings().answer_timeout() * restraint(self.unanswered);
         self.announce_at = next_announcement(now, planned, has_absent, pause);
     }
 

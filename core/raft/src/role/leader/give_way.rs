@@ -11,7 +11,7 @@
 //! id usually takes the blame (V5), so the other one should lead. But a replica behind a cut link gets no records, and
 //! the witness denies it the vote as soon as the leader has reported later offsets to the witness. So when a leader
 //! loses contact with the other replica, and that replica's broker has the lower id, the leader sends the witness no
-//! offsets for up to 2 s (the session timeout plus `PARTNER_WAIT`):
+//! offsets until that replica has been silent for the session timeout plus `PARTNER_WAIT`:
 //!
 //! - If a third broker still reaches the other replica's broker, the link is cut, and the leader resigns.
 //! - If the third broker has lost contact too, the other broker is down, and the leader goes on. Brokers report a

@@ -1,5 +1,6 @@
 //! The leader role: the replica appends records, counts acknowledgements, and moves the high watermark.
 
+mod absence;
 mod announce;
 mod awaited;
 mod compaction;
@@ -24,13 +25,13 @@ mod watermark;
 use std::collections::BTreeMap;
 
 use litemap::LiteMap;
-use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, Offset};
 
 use crate::configuration::Configuration;
 use crate::counters::ResignReason;
-use crate::identity::{ReplicaInstance, ReplicaKey};
+use crate::identity::ReplicaKey;
 use crate::state::State;
+use absence::Absences;
 use awaited::FetchedOffsets;
 use confirmation::Confirmation;
 use in_sync::InSync;
@@ -58,6 +59,7 @@ pub(crate) struct Leader {
     news: WatermarkUpdate,
     awaited: FetchedOffsets,
     confirmation: Confirmation,
+    absences: Absences,
     probes: Probes,
     pauses: Pauses,
     /// Whether this leader and a majority have applied the deletions of earlier epochs.
@@ -105,6 +107,7 @@ impl Leader {
             news: WatermarkUpdate::new(state.log.high_watermark()),
             awaited: FetchedOffsets::of_new_leader(state),
             confirmation: Confirmation::default(),
+            absences: Absences::default(),
             probes: Probes::default(),
             pauses: Pauses::default(),
             has_settled_deletions: false,
@@ -134,14 +137,5 @@ impl Leader {
     /// Whether this leader needed a unanimous election, because too many voters may have lost records.
     pub(crate) fn is_unanimous(&self) -> bool {
         !self.electors.is_empty()
-    }
-
-    /// Whether `voter` took part in this leader's unanimous election and has not restarted since.
-    ///
-    /// Such a voter need not recover the records that it lost before the election, since that election accepted their
-    /// loss. But a later restart may have lost records of this epoch too, and the voter must recover those (rule R13).
-    #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
-    fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
-        self.electors.get(&voter.key) == Some(&voter.incarnation)
     }
 }

@@ -67,7 +67,7 @@ impl Leader {
                 if self.probes.send_at <= now {
                     let probe = Probe { epoch: state.epoch(), number, is_answer: false };
                     voters.filter(|key| !has_answered(key)).for_each(|key| state.send(key, Message::Probe(probe), out));
-                    self.probes.send_at = now.after(state.settings().session_timeout / 4);
+                    self.probes.send_at = now.after(state.settings().answer_timeout() / 4);
                 }
                 return;
             }

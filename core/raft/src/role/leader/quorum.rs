@@ -10,8 +10,8 @@ use crate::quorum::nth_largest;
 use crate::state::State;
 
 impl Leader {
-    /// Returns the time at which the leader must resign: 1.5 session timeouts after it lost contact with a majority of
-    /// the voters (Raft thesis 6.2). Returns `NEVER` while a majority is reachable.
+    /// Returns the time at which the leader must resign: 1.5 answer timeouts after its last contact with a majority of
+    /// the voters (Raft thesis 6.2). Returns `NEVER` while it has sessions with a majority.
     #[mutation(NoCheckQuorum => Instant::NEVER)]
     pub(super) fn quorum_deadline(&self, state: &State) -> Instant {
         let last_contact = |key| match state.sessions.silent_since(key) {
@@ -23,7 +23,7 @@ impl Leader {
         let members = state.configuration();
         let with_majority = nth_largest(members.voters.iter().map(|voter| last_contact(voter.key)), members.majority());
         let with_majority = with_majority.filter(|at| *at != Instant::NEVER);
-        with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
+        with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().answer_timeout() * 3 / 2))
     }
 
     /// Whether so many voters are recovering lost records that the start of the epoch cannot be committed.
@@ -42,5 +42,14 @@ impl Leader {
         let recovering = self.progress.get(&key).filter(|progress| progress.is_recovering());
         recovering
             .is_some_and(|progress| !self.was_elected_by(ReplicaInstance { key, incarnation: progress.incarnation() }))
+    }
+
+    /// Whether `voter` took part in this leader's unanimous election and has not restarted since.
+    ///
+    /// Such a voter need not recover the records that it lost before the election, since that election accepted their
+    /// loss. But a later restart may have lost records of this epoch too, and the voter must recover those (rule R13).
+    #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
+    pub(super) fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
+        self.electors.get(&voter.key) == Some(&voter.incarnation)
     }
 }

@@ -20,6 +20,7 @@ impl Leader {
         self.time_followers(now, state);
         self.settle_pause(now, state);
         self.update_commit(state);
+        self.settle_absence(now, state);
         if self.cannot_commit(state) {
             return Some(Resignation { why: ResignReason::TooManyRecover, successor: None });
         }

@@ -1,5 +1,8 @@
 //! Keeps a follower out of the in-sync set while it trails the others, and they suffice (rules V3, V4).
 //!
+//! A follower that is late with one record is *overdue*. It leaves too, but returns as soon as it keeps pace again, so
+//! that a stall costs it no probation.
+//!
 //! A straggler returns after it has stayed within its allowance for 5 s. If it becomes a straggler again within 10
 //! minutes, that wait doubles, up to 320 s. A follower whose broker is drained for its disk or links is a straggler at
 //! once, and stays one until the broker's symptom (V5) ends.
@@ -27,6 +30,10 @@ use crate::state::State;
 
 /// A follower may always hold a record this much later than the others.
 const MIN_ALLOWANCE: Duration = Duration::from_millis(100);
+/// The delay beyond the allowance at which a follower is overdue.
+const OVERDUE: Duration = Duration::from_millis(300);
+/// The most that one record adds to the sum of the delays, so that one stall makes no straggler.
+const MAX_SHARE: Duration = Duration::from_millis(400);
 /// The sum of the delays beyond the allowance at which a follower is a straggler.
 const MAX_EXCESS: Duration = Duration::from_secs(1);
 /// How long a straggler must keep pace before it returns. Each relapse doubles that, at most [`MAX_RELAPSES`] times.
@@ -41,11 +48,12 @@ pub(super) struct Trailing {
     /// An offset that the follower lacks, and since when the others hold it.
     awaited: Option<(Offset, Instant)>,
     excess: Duration,
+    is_overdue: bool,
     is_straggler: bool,
     relapses: u8,
     /// The end of the last probation, or [`Instant::ZERO`].
     returns_at: Instant,
-    /// When the wait for `awaited` makes the follower a straggler.
+    /// When the wait for `awaited` makes the follower overdue or a straggler.
     leaves_at: Instant,
 }
 
@@ -54,8 +62,9 @@ impl Trailing {
         if let Some((offset, since)) = self.awaited {
             let waited = now.since(since);
             let allowance = if waited > MIN_ALLOWANCE { allowance() } else { MIN_ALLOWANCE };
-            let excess = (self.excess + waited).saturating_sub(allowance);
-            self.leaves_at = since.after(allowance + MAX_EXCESS.saturating_sub(self.excess));
+            let excess = (self.excess + counted(waited, allowance)).saturating_sub(allowance);
+            self.leaves_at = since.after(allowance + self.patience());
+            self.is_overdue |= is_overdue(waited, allowance);
             if excess >= MAX_EXCESS && !self.is_straggler {
                 let is_relapse = self.returns_at != Instant::ZERO && now < self.returns_at.after(MEMORY);
                 self.relapses = if is_relapse { MAX_RELAPSES.min(self.relapses + 1) } else { 0 };
@@ -65,6 +74,7 @@ impl Trailing {
                 self.returns_at = now.after(PROBATION * (1 << self.relapses));
             }
             if matched >= Some(offset) {
+                self.is_overdue &= waited > allowance;
                 (self.awaited, self.excess) = (None, if self.is_straggler { Duration::ZERO } else { excess });
             }
         }
@@ -73,16 +83,36 @@ impl Trailing {
 
     fn begin(&mut self, now: Instant, offset: Offset) {
         self.awaited = Some((offset, now));
-        self.leaves_at = now.after(MIN_ALLOWANCE + MAX_EXCESS.saturating_sub(self.excess));
+        self.leaves_at = now.after(MIN_ALLOWANCE + self.patience());
+    }
+
+    /// The delay beyond the allowance at which the follower leaves.
+    fn patience(&self) -> Duration {
+        MAX_EXCESS.saturating_sub(self.excess).min(OVERDUE)
+    }
+
+    const fn trails(&self) -> bool {
+        self.is_overdue || self.is_straggler
     }
 
     pub(super) const fn deadline(&self) -> Instant {
         match self.awaited {
             _ if self.is_straggler => self.returns_at,
-            Some(_) => self.leaves_at,
-            None => Instant::NEVER,
+            Some(_) if !self.is_overdue => self.leaves_at,
+            _ => Instant::NEVER,
         }
     }
+}
+
+#[mutation(WaitForOverdue => false)]
+fn is_overdue(waited: Duration, allowance: Duration) -> bool {
+    waited >= allowance + OVERDUE
+}
+
+/// The part of the wait for one record that counts towards the sum.
+#[mutation(StallMakesStraggler => waited)]
+fn counted(waited: Duration, allowance: Duration) -> Duration {
+    waited.min(allowance + MAX_SHARE)
 }
 
 impl Leader {
@@ -98,16 +128,17 @@ impl Leader {
         for (key, progress) in self.progress.iter_mut() {
             let (matched, trailing) = (progress.matched(), &mut progress.trailing);
             trailing.settle(now, matched, || MIN_ALLOWANCE + 2 * state.speed(*key).distance + 4 * state.usual_flush());
-            if !state.sessions.is_up(*key) || !(trailing.is_straggler || self.in_sync.is_full(*key)) {
+            if !state.sessions.is_up(*key) || !(trailing.trails() || self.in_sync.is_full(*key)) {
                 trailing.awaited = None;
             } else if let Some(offset) = by_enough.filter(|_| trailing.awaited.is_none() && matched < by_enough) {
                 trailing.begin(now, offset);
             }
+            trailing.is_overdue &= trailing.awaited.is_some();
         }
     }
 
     fn is_straggler(&self, key: ReplicaKey, state: &State) -> bool {
-        state.is_slow(key) || self.progress.get(&key).is_some_and(|progress| progress.trailing.is_straggler)
+        state.is_slow(key) || self.progress.get(&key).is_some_and(|progress| progress.trailing.trails())
     }
 
     /// Whether the follower has to stay out of the in-sync set. A drained leader excludes none: its own links may be

@@ -24,7 +24,7 @@
 //! `--weak` tests the checker itself: its producers use acks=1 without idempotence, so a run with faults should show
 //! anomalies.
 //!
-//! A broker that is isolated from its peers answers clients from its old state for 1.5 times `peer.session.timeout.ms`,
+//! A broker that is isolated from its peers answers clients from its old state for a moment after it is replaced,
 //! but acknowledges no record. So `stale-end` and `lost-commit` tolerate answers that are up to 600 ms old. With
 //! `--stale 0`, runs with network partitions report these two anomalies.
 

@@ -7,5 +7,6 @@ mod network;
 mod plan;
 mod process;
 mod seeds;
+mod silence;
 mod stories;
 mod world;

@@ -86,8 +86,8 @@ fn every_broken_rule_is_noticed() {
         (Mutation::QueueWithoutBound, Profile::Faults, &["bounded"][..]),
         (Mutation::IgnoreQuota, Profile::Calm, &["bounded"][..]),
     ];
-    // Tests in `stories.rs` and `campaigns.rs` detect the other five mutations.
-    assert_eq!(table.len() + 5, Mutation::ALL.len(), "each has a row");
+    // Tests in `stories.rs`, `silence.rs`, `campaigns.rs` and `presence.rs` detect the other nine mutations.
+    assert_eq!(table.len() + 9, Mutation::ALL.len(), "each has a row");
     for (mutation, profile, by) in table {
         let found = noticed(mutation, profile);
         assert!(found.is_some_and(|found| by.contains(&found.1)), "{mutation:?}: {found:?}, expected {by:?}");

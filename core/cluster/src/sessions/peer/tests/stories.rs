@@ -21,7 +21,7 @@ use crate::sessions::{
 
 const KEY: u128 = 0xd0;
 
-fn local(side: usize) -> LocalBroker {
+pub(super) fn local(side: usize) -> LocalBroker {
     LocalBroker {
         cluster_id: "millrace".to_owned(),
         broker: broker(side),
@@ -60,10 +60,10 @@ pub(super) fn accepted_hello(channel: u8) -> Hello {
 }
 
 /// The sessions core under test, and the scenario's current time.
-struct Story {
-    core: Sessions,
+pub(super) struct Story {
+    pub(super) core: Sessions,
     side: usize,
-    now: u64,
+    pub(super) now: u64,
 }
 
 impl Story {
@@ -75,7 +75,7 @@ impl Story {
         self.step(io_event(self.side, event))
     }
 
-    fn step(&mut self, event: SessionsEvent) -> Vec<SessionsEffect> {
+    pub(super) fn step(&mut self, event: SessionsEvent) -> Vec<SessionsEffect> {
         let mut out = Vec::new();
         let instant = Instant::from_micros(self.now);
         self.core.step(Now { instant, wall: 0 }, event, &mut out);
@@ -84,8 +84,12 @@ impl Story {
 
     /// Creates the accepting broker with all four connections open. Their ids are 10 for the control channel, 11 and 12
     /// for the partition channels, and 13 for the catch-up channel.
-    fn accepted(settings: PeerSettings) -> Self {
-        let mut story = Self::new(1, settings);
+    pub(super) fn accepted(settings: PeerSettings) -> Self {
+        Self::accepted_by(local_core(1, settings))
+    }
+
+    pub(super) fn accepted_by(core: Sessions) -> Self {
+        let mut story = Self { core, side: 1, now: 1_000_000 };
         for (channel, connection) in (0_u8..).zip(10..14) {
             story.step(accepted(connection, &hello(0, channel)));
             story.io(PeerEvent::Remembered { token: 1 });
@@ -100,12 +104,12 @@ impl Story {
     }
 
     /// Reports received bytes without a complete frame.
-    fn progress(&mut self, connection: LinkId) -> Vec<SessionsEffect> {
+    pub(super) fn progress(&mut self, connection: LinkId) -> Vec<SessionsEffect> {
         self.io(PeerEvent::Progress { connection, at: Instant::from_micros(self.now) })
     }
 
     /// Fires the timer, with all earlier input delivered.
-    fn timer(&mut self) -> Vec<SessionsEffect> {
+    pub(super) fn timer(&mut self) -> Vec<SessionsEffect> {
         self.step(SessionsEvent::Timer(Instant::from_micros(self.now)))
     }
 
@@ -162,7 +166,8 @@ fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
 #[test]
 fn the_dialer_waits_a_round_trip_longer_for_the_first_keepalive() {
     for (has_vitals, expected) in [(false, 400), (true, 1_000)] {
-        let mut story = Story::new(0, PeerSettings { has_vitals, ..PeerSettings::default() });
+        let session_timeout = Duration::from_millis(400);
+        let mut story = Story::new(0, PeerSettings { has_vitals, session_timeout, ..PeerSettings::default() });
         let goes_down = |story: &mut Story| {
             story.now += 1_000;
             names(&story.timer()).contains(&"down")
@@ -248,11 +253,11 @@ fn a_vote_does_not_wait_for_fetch_responses() {
     assert_eq!(story.core.peer().status().queued_messages, 40 - 3 - next.len());
 }
 
-/// For two seconds, one connection receives only parts of a large frame, while the others receive keepalives. No
+/// For ten seconds, one connection receives only parts of a large frame, while the others receive keepalives. No
 /// connection may time out.
 fn a_long_frame_arrives_slowly() {
     let mut story = Story::accepted(PeerSettings::default());
-    for _ in 0..20 {
+    for _ in 0..100 {
         story.now += 100_000;
         [10, 12, 13].into_iter().for_each(|connection| drop(story.keepalive(connection)));
         story.progress(11);
@@ -268,7 +273,7 @@ fn a_slow_frame_does_not_time_out() {
 }
 
 /// A follower repeats its fetch while the response is still in flight. The duplicate response must be dropped until the
-/// first has been written and a session timeout has passed.
+/// first has been written and 400 ms have passed.
 fn a_response_is_in_flight() {
     let mut story = Story::accepted(PeerSettings { frame_bytes: 50_000, ..PeerSettings::default() });
     let connection = 10 + LinkId::from(channel_of(super::process::partition(0), 2));
@@ -358,17 +363,6 @@ fn a_timer_that_is_handled_late_does_not_end_the_session() {
 }
 
 #[test]
-fn traffic_on_other_channels_does_not_keep_control_alive() {
-    let mut story = Story::accepted(PeerSettings::default());
-    for _ in 0..5 {
-        story.now += 100_000;
-        [11, 12, 13].into_iter().for_each(|connection| drop(story.progress(connection)));
-        story.timer();
-    }
-    assert_eq!(story.core.peer().status().session, None, "control received nothing");
-}
-
-#[test]
 fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     let mut story = Story::accepted(PeerSettings { queue_bytes: 1_200, ..PeerSettings::default() });
     let slot = (0..PARTITIONS).find(|slot| channel_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
@@ -395,32 +389,6 @@ fn a_session_begins_however_many_partitions_it_has() {
     assert_noticed(
         "a_session_begins_however_many_partitions_it_has",
         &[(Mutation::BoundByNumber, a_hundred_thousand_partitions_send_at_once)],
-    );
-}
-
-/// The peer falls silent. The session must end after 400 ms, or up to four times as late if the local event loop lags.
-fn silence_ends_the_session() {
-    let timeout_ms = |lag: u64| {
-        let mut story = Story::accepted(PeerSettings::default());
-        let start = story.now;
-        story.step(SessionsEvent::Lag(Duration::from_millis(lag)));
-        while story.core.peer().status().session.is_some() {
-            story.now += 10_000;
-            story.timer();
-        }
-        (story.now - start) / 1_000
-    };
-    assert_eq!(timeout_ms(0), 400);
-    assert_eq!(timeout_ms(50), 600);
-    assert_eq!(timeout_ms(10_000), 1_600);
-}
-
-#[test]
-fn silence_ends_the_session_and_lag_of_our_own_delays_that() {
-    silence_ends_the_session();
-    assert_noticed(
-        "silence_ends_the_session_and_lag_of_our_own_delays_that",
-        &[(Mutation::IgnoreLag, silence_ends_the_session)],
     );
 }
 
