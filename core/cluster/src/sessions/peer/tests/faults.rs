@@ -114,8 +114,9 @@ impl World {
 
     fn lag(&mut self, side: usize) {
         let Some(process) = self.living(side).first().copied() else { return };
-        self.processes[process].ever_lagged = true;
         let lag = Duration::from_millis(self.rng.below(300));
+        let is_stall = lag >= self.processes[process].settings.silence();
+        *self.processes[process].lagged.get_or_insert_default() += if is_stall { lag } else { Duration::ZERO };
         self.step(process, SessionsEvent::Lag(lag));
     }
 

@@ -104,7 +104,7 @@ pub(crate) struct Process {
     /// The channel whose connection opened last. A `Refetch` notification names no channel, so the test attributes it
     /// to this one.
     pub(crate) opened: u8,
-    pub(crate) ever_lagged: bool,
+    pub(crate) lagged: Option<std::time::Duration>,
     /// The start time of the process, in microseconds.
     pub(crate) born: u64,
     /// The time at which the last WAL write becomes durable. Writes complete in order.
@@ -155,7 +155,7 @@ impl Process {
             timer: 0,
             up: false,
             opened: 0,
-            ever_lagged: false,
+            lagged: None,
             born: 0,
             wal_write: 0,
             caught_up: 0,

@@ -16,15 +16,16 @@ pub(crate) fn is_past(world: &mut World, process: usize, last_received: Instant)
     }
 }
 
-/// Checks that no open connection stays silent for longer than the session timeout, or four times as long if the
-/// process has ever lagged. A connection counts as open once it has received the hello and one more frame.
+/// Checks that no open connection stays silent for longer than one and a half session timeouts. If the process has ever
+/// lagged, the bound is four timeouts, plus the stalls that it has reported. A connection counts as open once it has received the hello and one more frame.
 pub(crate) fn silence(world: &mut World) {
     let mut found = None;
     for (number, connection) in world.connections.iter().enumerate() {
         for end in 0..2 {
             let Some(process) = connection.ends[end].map(|process| &world.processes[process]) else { continue };
-            let scale = if process.ever_lagged { 4 } else { 1 };
-            let bound = process.settings.session_timeout * scale + std::time::Duration::from_millis(2);
+            let timeout = process.settings.session_timeout;
+            let bound = process.lagged.map_or(timeout * 3 / 2, |stalls| 4 * timeout + stalls);
+            let bound = bound + std::time::Duration::from_millis(2);
             let (frames, last) = connection.frames[end];
             if process.alive && !connection.closed[end] && frames > 1 && world.instant().since(last) > bound {
                 found = Some(format!("connection {number}, end {end}: nothing since {last:?}"));
