@@ -10,7 +10,7 @@
 //! `silence_timeout` begins only after the time for which the request may wait at the broker, such as a fetch's maximum
 //! wait. Silence is the only sign of a paused process, whose kernel still acknowledges TCP. Silence alone closes no
 //! connection, since retries after short timeouts would double the load of a cluster with slow disks. A slow broker
-//! costs one Metadata request per second and client.
+//! costs one Metadata request per second and client, and four during the first seconds.
 //!
 //! The client notices the loss of a leader in three ways:
 //!
@@ -25,6 +25,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::Instant;
@@ -34,6 +35,10 @@ use super::{Cluster, ConnectionId, CoordinatorKey, InternalRequest, Lane, Reques
 use crate::core::backoff::Backoff;
 use crate::core::connection::Connection;
 use crate::error::{ClientError, Result};
+
+/// Brokers replace a silent leader after 3 s by default. The backoff stays short until that time has passed.
+const EAGER_ATTEMPTS: u32 = 16;
+const EAGER_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Retry state for asking other brokers whether an unresponsive broker has been replaced.
 #[derive(Debug, Default)]
@@ -136,7 +141,10 @@ impl Cluster {
         if self.doubt.next > now {
             return;
         }
-        let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        let (first, mut longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        if self.doubt.attempts < EAGER_ATTEMPTS {
+            longest = longest.min(EAGER_BACKOFF.max(first));
+        }
         self.doubt.next = now.after(self.random.backoff(first, longest, self.doubt.attempts));
         self.doubt.attempts = self.doubt.attempts.saturating_add(1);
         if self.metadata.asking.is_none() {
