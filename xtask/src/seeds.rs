@@ -36,6 +36,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--restore", in_gate: 20, help: Some("Lose the whole cluster, and restore it from its store") },
     Kind { option: "--carry", in_gate: 8, help: Some("Restore or promote a job queue") },
     Kind { option: "--degraded", in_gate: 4, help: Some("Give one broker or one link a lasting fault") },
+    Kind { option: "--noise", in_gate: 4, help: Some("Let brokers stall and sleep, and cut links briefly") },
     Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];
 

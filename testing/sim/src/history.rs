@@ -13,6 +13,7 @@ use crate::invariant::degraded::Service;
 use crate::invariant::delivered::Deliveries;
 use crate::invariant::jobs::Jobs;
 use crate::invariant::leased::Leases;
+use crate::invariant::noise::Quiet;
 use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
@@ -88,6 +89,8 @@ pub struct History {
     pub keys: Keys,
     /// The results of clients during a lasting fault.
     pub service: Service,
+    /// The expectations of a run with noise.
+    pub noise: Quiet,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

@@ -77,6 +77,9 @@ struct Arguments {
     /// Simulate clusters with a lasting fault of one broker or one link.
     #[arg(long, group = "kind")]
     degraded: bool,
+    /// Simulate clusters with stalls, short outages of the network and sleeps, to which they must not react.
+    #[arg(long, group = "kind")]
+    noise: bool,
     /// Simulate clusters with all features that need no second cluster.
     #[arg(long, group = "kind")]
     everything: bool,
@@ -154,6 +157,7 @@ impl Arguments {
             None if self.restore => Profile::Restore,
             None if self.carry => Profile::Carry,
             None if self.degraded => Profile::Degraded,
+            None if self.noise => Profile::Noise,
             None if self.everything => Profile::Everything,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),

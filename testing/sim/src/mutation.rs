@@ -17,6 +17,8 @@ mod keys;
 #[cfg(feature = "mutations")]
 mod membership;
 #[cfg(feature = "mutations")]
+mod noise;
+#[cfg(feature = "mutations")]
 mod restore;
 #[cfg(feature = "mutations")]
 mod security;
@@ -117,12 +119,14 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().chain(journals::STORAGE).copied()));
         let storage = storage.or_else(|| named(name, full_disk::STORAGE.iter().copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
-        let node = node.or_else(|| named(name, journals::NODE.iter().chain(degraded::NODE).copied()));
+        let node =
+            node.or_else(|| named(name, journals::NODE.iter().chain(degraded::NODE).chain(noise::NODE).copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().chain(share::REPLICA).copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
-        let peer = peer.or_else(|| named(name, degraded::CLUSTER.iter().copied()));
+        let peer = peer.or_else(|| named(name, degraded::CLUSTER.iter().chain(noise::CLUSTER).copied()));
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().chain(degraded::RAFT).copied()));
+        let raft = raft.or_else(|| named(name, noise::RAFT.iter().copied()));
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));

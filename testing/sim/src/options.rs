@@ -12,6 +12,8 @@ mod focus;
 mod jobs;
 mod keys;
 mod membership;
+mod noise;
+mod profile;
 mod restore;
 mod security;
 mod share;
@@ -28,6 +30,8 @@ pub use focus::Focus;
 pub use jobs::{JOBS, JobsOptions};
 pub use keys::{KeysOptions, MOST_DRIFT, STORE};
 pub use membership::{Action, Ending, FIRST_SEED_OF_ALL_LEVELS, MembershipOptions, Origin};
+pub use noise::Noise;
+pub use profile::Profile;
 pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
 pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
@@ -38,78 +42,6 @@ use std::fmt;
 
 use millrace_storage::SharedJournalOptions;
 use millrace_support::SeededRng;
-
-/// How many brokers a run has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Profile {
-    /// One standalone broker.
-    #[default]
-    Single,
-    /// A cluster of one to five brokers, as the seed decides.
-    Drawn,
-    /// A cluster of this many brokers.
-    Brokers(usize),
-    /// A cluster of this many brokers, with partition reassignments in every run.
-    Moving(usize),
-    /// A cluster whose brokers join and leave.
-    Membership,
-    /// A cluster with compaction, transactions and KIP-848 groups.
-    ExactlyOnce,
-    /// A cluster with logins, ACLs and quotas.
-    Security,
-    /// A cluster with a share group.
-    Share,
-    /// A cluster with a job queue on compacted, transactional and tiered topics.
-    Queue,
-    /// A cluster with slow jobs, and an operator who changes their queue.
-    Jobs,
-    /// A cluster with tiered storage.
-    Tiered,
-    /// A cluster with a key-value store and locks.
-    Keys,
-    /// A cluster that adopts another one.
-    Adoption,
-    /// A cluster in which all replicas have corrupt segments and journals.
-    Corruption,
-    /// A cluster in which write-ahead logs and metadata journals are damaged.
-    Journals,
-    /// A cluster that is lost, and restored from its store.
-    Restore,
-    /// A cluster that gets a queue by a restore or a promotion.
-    Carry,
-    /// A cluster with a lasting fault of one broker or one link.
-    Degraded,
-    /// A cluster with all features that need no second cluster.
-    Everything,
-}
-
-impl Profile {
-    /// The arguments that select this profile on the command line, each after a space.
-    #[must_use]
-    pub fn arguments(self) -> String {
-        match self {
-            Self::Single => String::new(),
-            Self::Drawn => " --cluster".to_owned(),
-            Self::Brokers(brokers) => format!(" --cluster {brokers}"),
-            Self::Moving(brokers) => format!(" --cluster {brokers} --moves"),
-            Self::Membership => " --membership".to_owned(),
-            Self::ExactlyOnce => " --exactly-once".to_owned(),
-            Self::Security => " --security".to_owned(),
-            Self::Share => " --share".to_owned(),
-            Self::Queue => " --queue".to_owned(),
-            Self::Jobs => " --jobs".to_owned(),
-            Self::Tiered => " --tiered".to_owned(),
-            Self::Keys => " --keys".to_owned(),
-            Self::Adoption => " --adoption".to_owned(),
-            Self::Corruption => " --corruption".to_owned(),
-            Self::Journals => " --journals".to_owned(),
-            Self::Restore => " --restore".to_owned(),
-            Self::Carry => " --carry".to_owned(),
-            Self::Degraded => " --degraded".to_owned(),
-            Self::Everything => " --everything".to_owned(),
-        }
-    }
-}
 
 /// Which kinds of faults a run may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -295,6 +227,7 @@ impl Options {
             Profile::Restore => options.draw_restore(rng, kinds),
             Profile::Carry => options.draw_carry(rng, kinds),
             Profile::Degraded => options.draw_degraded(rng),
+            Profile::Noise => options.draw_noise(rng),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
         options.fail_in_passing(rng.clone());

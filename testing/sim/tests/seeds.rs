@@ -10,7 +10,7 @@ use std::thread;
 
 use millrace_sim::invariant::jobs::JobCase;
 use millrace_sim::mutation::{self, Catcher};
-use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Options, Origin, Profile, UPGRADING_DIGITS};
+use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Noise, Options, Origin, Profile, UPGRADING_DIGITS};
 use millrace_sim::sweep::Sweep;
 use millrace_sim::{Case, Changes, Counts, Coverage, Guarded, Reached, Report, Shared};
 use millrace_support::SeededRng;
@@ -48,6 +48,7 @@ const NAMED: &[Profile] = &[
     Profile::Restore,
     Profile::Carry,
     Profile::Degraded,
+    Profile::Noise,
     Profile::Everything,
 ];
 
@@ -308,6 +309,19 @@ fn reach_every_case(profile: Profile) {
     });
     assert!(is_complete, "a case is missing: {coverage}");
     assert_eq!(run(5, profile), run(5, profile), "the runs of one seed differ");
+}
+
+#[test]
+fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
+    let is_stall = |seed: &u64| {
+        let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Noise, Kinds::All);
+        options.noise() == Some(Noise::LongStall(6_000)) && options.cluster.brokers == 3
+    };
+    let is_noticed = |seed: &u64| {
+        let report = mutation::with_broken(Some("AcknowledgeAfterAbsence"), || run(*seed, Profile::Noise));
+        report.unwrap().violation.is_some()
+    };
+    passes((0..).filter(is_stall).take(5).find(is_noticed).unwrap(), Profile::Noise);
 }
 
 #[test]

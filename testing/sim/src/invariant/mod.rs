@@ -58,6 +58,7 @@ pub mod metadata;
 pub mod mirrored;
 pub mod monotonic;
 pub mod muted;
+pub mod noise;
 pub mod once;
 pub mod order;
 pub mod owners;

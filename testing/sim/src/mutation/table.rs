@@ -9,7 +9,7 @@ use millrace_storage::mutation::Mutation as Storage;
 
 use super::Catcher::{self, Simulator, Test};
 use super::{
-    Profile, Rule, adoption, corruption, degraded, exactly_once, full_disk, journals, keys, membership, restore,
+    Profile, Rule, adoption, corruption, degraded, exactly_once, full_disk, journals, keys, membership, noise, restore,
     security, share, tiered,
 };
 
@@ -61,6 +61,9 @@ pub(super) fn all() -> Vec<Rule> {
         .chain(only_in(Profile::Degraded, degraded::RAFT))
         .chain(only_in(Profile::Degraded, degraded::CLUSTER))
         .chain(only_in(Profile::Degraded, degraded::NODE))
+        .chain(only_in(Profile::Noise, noise::RAFT))
+        .chain(only_in(Profile::Noise, noise::CLUSTER))
+        .chain(only_in(Profile::Noise, noise::NODE))
         .collect()
 }
 
@@ -86,7 +89,8 @@ pub(super) fn raft() -> impl Iterator<Item = (Raft, Catcher)> {
             if caught { Simulator } else { Test("core/raft/tests/cluster/mutations.rs: every_mutation_has_a_finder") },
         )
     };
-    Raft::ALL.iter().filter(|one| exactly_once::RAFT.iter().chain(degraded::RAFT).all(|row| row.0 != **one)).map(of)
+    let elsewhere = || exactly_once::RAFT.iter().chain(degraded::RAFT).chain(noise::RAFT);
+    Raft::ALL.iter().filter(move |one| elsewhere().all(|row| row.0 != **one)).map(of)
 }
 
 /// The consensus mutations that simulated three-broker clusters detect within two dozen seeds.
@@ -308,6 +312,7 @@ const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
     (Replica::LeadUncommittable, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
     (Replica::NeverStalled, DISKS),
+    (Replica::BlameDiskForPause, DISKS),
     (Replica::LeadFull, DISKS),
     (Replica::LeadWithoutProducers, Test("core/replica/src/tests/tiering/producers.rs")),
     (Replica::NoPause, DISKS),

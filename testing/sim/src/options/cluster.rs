@@ -44,7 +44,7 @@ pub struct ClusterOptions {
     /// Whether socket writes still complete while the route is blocked.
     pub sockets_take: bool,
     /// When a paused process resumes, the simulator tells its sessions core that the event loop was stalled for this
-    /// long.
+    /// long. Runs with the real broker's timers report the true time instead.
     pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
@@ -138,7 +138,7 @@ impl ClusterOptions {
             }
             Profile::Adoption | Profile::Restore | Profile::Carry => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Jobs => 3,
-            Profile::Degraded => rng.pick(&[3, 3, 3, 5, 5]),
+            Profile::Degraded | Profile::Noise => rng.pick(&[3, 3, 3, 5, 5]),
             Profile::Everything => rng.pick(&[3, 3, 3, 3, 4]),
             Profile::Corruption | Profile::Journals => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered | Profile::Queue => rng.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),

@@ -21,7 +21,7 @@ use std::time::Duration;
 use millrace_cluster::sessions::PeerSettings;
 use millrace_support::SeededRng;
 
-use super::{COPIES, ClusterOptions, FaultOptions, Options, TRANSACTION_TIMEOUT_MS, TopicKind};
+use super::{COPIES, ClusterOptions, FaultOptions, Noise, Options, TRANSACTION_TIMEOUT_MS, TopicKind};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The delay between brokers that are not distant, in microseconds.
@@ -54,6 +54,8 @@ pub enum Lasting {
     SlowDisks(u64),
     /// All brokers have this round trip, from their first start on.
     Distance(u64),
+    /// No fault lasts, but short ones recur.
+    Noise(Noise),
 }
 
 /// The routes between the faulty broker and its peers that a fault affects. Clients reach all brokers.
@@ -150,8 +152,12 @@ impl DegradedOptions {
 impl Options {
     /// Gives a cluster the real broker's timers, a lasting fault, and clients that work all the time.
     pub(super) fn draw_degraded(&mut self, rng: &mut SeededRng) {
+        let own = DegradedOptions::draw(rng, self.cluster.brokers);
+        self.set_up_degraded(rng, own);
+    }
+
+    pub(super) fn set_up_degraded(&mut self, rng: &mut SeededRng, own: DegradedOptions) {
         let brokers = self.cluster.brokers;
-        let own = DegradedOptions::draw(rng, brokers);
         // Each partition keeps a majority without the faulty and the dead broker.
         let replicas = if own.dead.is_some() { brokers } else { 3 };
         let wal_heartbeat = Some(Duration::from_millis(500));
@@ -161,7 +167,6 @@ impl Options {
             offsets_replicas: replicas,
             wire_delay: if let Lasting::Distance(ms) = own.fault { (500 * ms, 500 * ms + NEAR.1) } else { NEAR },
             sockets_take: self.cluster.sockets_take,
-            reported_lag: Duration::from_millis(if let Lasting::Pauses(ms, _) = own.fault { ms } else { 0 }),
             sessions: PeerSettings { has_vitals: true, wal_heartbeat, ..PeerSettings::default() },
             timeout: (own.awaits_return || rng.chance(50)).then_some(Duration::from_secs(5)),
             ..ClusterOptions::default()

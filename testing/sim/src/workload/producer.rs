@@ -64,6 +64,13 @@ impl Producer {
             config.client.request_timeout + Duration::from_millis(rng.pick(&[500, 5_000, 60_000]));
         config.max_in_flight = usize::try_from(rng.between(1, 5)).unwrap_or(1);
         config.codec = codec(options.codec);
+        if options.noise().is_some() {
+            config.acks = if idempotent { Acks::All } else { Acks::Leader };
+            // Like most clients, the producer waits out a stall. It also outlasts a pause of all brokers.
+            config.client.request_timeout = Duration::from_secs(30);
+            config.client.silence_timeout = config.client.request_timeout;
+            config.delivery_timeout = Duration::from_secs(120);
+        }
         let acks_must_survive = config.acks == Acks::All || options.copies() == 1;
         let core = ProducerCore::new(config.clone(), Random::new(rng.number()))?;
         Ok(Self {
@@ -90,7 +97,9 @@ impl Producer {
             let name = &self.config.client.client_id;
             match &result {
                 // With `acks=1`, the next leader may lack an acknowledged record.
-                Ok(_) if !self.acks_must_survive => self.settled(part.partition),
+                Ok(_) if !self.acks_must_survive && !cx.history.noise.keeps_every_record(cx.now) => {
+                    self.settled(part.partition)
+                }
                 // A split batch is reported with its last part. A topic that acknowledges from the page cache may have
                 // lost an earlier part since its acknowledgement.
                 Ok(_) if was_split && cx.history.parts.get(&part).is_some_and(|known| known.may_have_lost) => {}

@@ -72,6 +72,9 @@ impl World {
         if let Some(own) = self.options.upgrade {
             return self.plan_upgrade(own);
         }
+        if let Some(noise) = self.options.noise() {
+            return self.plan_noise(noise);
+        }
         if let Some(own) = self.options.degraded {
             return self.plan_degradation(own);
         }

@@ -97,6 +97,8 @@ pub(super) struct Machine {
     pub(super) process: Option<Box<Process>>,
     /// The events that wait for a paused process. `None` if the process is not paused.
     pub(super) paused: Option<Vec<Happening>>,
+    /// When the last pause has begun.
+    pub(super) paused_at: Micros,
     /// The number of the machine's current boot.
     pub(super) boot: u64,
     /// The boot in which each partition's log was last opened.
@@ -148,6 +150,7 @@ impl Machine {
             off: false,
             process: None,
             paused: None,
+            paused_at: 0,
             boot: 1,
             opened_in: BTreeMap::new(),
             unflushable: BTreeSet::new(),

@@ -20,6 +20,7 @@ mod machine;
 mod members;
 mod membership;
 mod network;
+mod noise;
 mod recreated;
 mod replace;
 mod report;

@@ -1,5 +1,7 @@
 //! Dispatches one event to a broker, a client or the network, and checks the result.
 
+use std::time::Duration;
+
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::host::{Address, Message};
 use millrace_replica::{PartitionOp, ReplicaEvent};
@@ -138,9 +140,11 @@ impl World {
 
     /// Pauses the process for `length` microseconds.
     pub(super) fn pause(&mut self, at: usize, length: u64) {
+        let now = self.micros();
         let machine = &mut self.brokers[at];
         let process = machine.number();
         if process > 0 && machine.paused.is_none() {
+            machine.paused_at = now;
             machine.paused = Some(Vec::new());
             self.after(length, Happening::Resume(process));
         }
@@ -155,7 +159,8 @@ impl World {
         let (timers, others): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_timer);
         others.into_iter().for_each(|happening| self.happen(happening));
         if self.machine_of(process) == Some(at) {
-            let lag = self.options.cluster.reported_lag;
+            let length = Duration::from_micros(self.micros() - self.brokers[at].paused_at);
+            let lag = if self.options.degraded.is_some() { length } else { self.options.cluster.reported_lag };
             self.broker(at, Event::Sessions(vec![SessionsEvent::Lag(lag)]));
         }
         timers.into_iter().for_each(|happening| self.happen(happening));
@@ -226,7 +231,11 @@ impl World {
         // durable, or the replica has started and loaded its stored configuration.
         let members =
             matches!(&event, Event::Message(Message::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. })));
+        let begins_stall = self.watch_noise(at, &event);
         self.with_process(at, |process, port| process.handle(port, event));
+        if begins_stall {
+            self.stall_for_long(at);
+        }
         if let Some(partition) = changed.filter(|_| self.brokers[at].duty == Duty::Member) {
             if members {
                 self.watch_members(at, partition);
