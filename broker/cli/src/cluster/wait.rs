@@ -104,7 +104,10 @@ pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<St
         }
         None => once.get::<Verdict>("cluster/health").await.map(|verdict| {
             let document = json!(verdict);
-            let is_obstacle = |cause: &Cause| cause.status > worst && !USERS_CAUSES.contains(&cause.kind.as_str());
+            // An election may still turn out to be an outage.
+            let is_obstacle = |cause: &Cause| {
+                cause.kind == "electing" || (cause.status > worst && !USERS_CAUSES.contains(&cause.kind.as_str()))
+            };
             let (obstacles, warnings) = verdict.causes.into_iter().partition(is_obstacle);
             (document, obstacles, warnings)
         }),

@@ -1,6 +1,6 @@
 //! Describes the problems of a survey for operators.
 //!
-//! A partition counts as `no-leader` even during a short election. `rack-spread` makes the cluster `degraded` if a
+//! A short election is the note `electing`, and not `no-leader`. `rack-spread` makes the cluster `degraded` if a
 //! rebalance can mend it, and is only a note if there are too few racks. `broker-degraded` becomes a note once the
 //! broker has recovered. `settings-differ` is a note.
 //!
@@ -56,6 +56,7 @@ pub struct Cause {
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
     /// `disk-hung`, `invariant-violated`, `replica-reopening`, `no-leader`, `unwritable`, `records-set-aside`,
+    /// `electing`, `idle-groups`,
     /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
@@ -95,6 +96,7 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
         let status = match problem {
             _ if affected.corrupt.iter().any(|(_, _, corrupt)| corrupt.refuses_load) => Status::Unavailable,
             Problem::NoMajority | Problem::NoLeader | Problem::Unwritable => Status::Unavailable,
+            Problem::Electing => Status::Healthy,
             Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
                 Status::Healthy
             }
@@ -180,6 +182,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         Problem::Violated(id, ref invariant) => violated(id, invariant, count),
         Problem::Reopening(id, ref why) => reopening(id, why, count),
         Problem::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
+        Problem::Electing => electing(count),
         Problem::Unwritable => {
             ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
         }
@@ -217,6 +220,11 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         Problem::Unguarded(id, ref keys) => switches(id, &format!("lacks {keys}, which other brokers have on")),
         Problem::Overridden(id, ref keys) => switches(id, &format!("gets the cluster's {keys} in place of its own")),
     }
+}
+
+fn electing(count: u64) -> CauseText {
+    let summary = format!("{} electing a leader", partitions(count, "is", "are"));
+    ("electing", None, summary, "That takes a moment, and clients wait for it.".to_owned())
 }
 
 fn halted(id: BrokerId, why: &str) -> CauseText {

@@ -5,6 +5,7 @@
 //! `stopping.rs` tells from the same survey whether a broker may stop.
 
 mod causes;
+mod electing;
 mod report;
 mod room;
 mod stopping;

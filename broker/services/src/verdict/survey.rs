@@ -13,6 +13,7 @@ use millrace_metadata::{Assignment, Image, Topic, awaits_witness, fatal_rack};
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
+use super::electing::is_electing;
 use super::report::{self, Corrupt, Fault, Report};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
@@ -58,6 +59,8 @@ pub(super) enum Problem {
     /// Replicas or witnesses of a broker are offline for this passing cause.
     Reopening(BrokerId, String),
     NoLeader,
+    /// Partitions are in an election that has only just begun.
+    Electing,
     /// Fewer replicas are in sync than `min.insync.replicas`, or the leader's disk takes no records.
     Unwritable,
     SetAside(BrokerId),
@@ -153,7 +156,8 @@ pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc
     let generation = directory.generation();
     let reports = report::gather(&caller.as_broker()).await;
     let has_majority = has_majority(caller, &directory.image());
-    let make = move || Arc::new(Survey::of(&directory, reports, degraded::verdicts(&directory), has_majority));
+    let now = caller.host.instant();
+    let make = move || Arc::new(Survey::at(now, &directory, reports, degraded::verdicts(&directory), has_majority));
     let survey = caller.host.work(Pool::Blocking, make).await?;
     *last = Some((caller.host.instant(), generation, Arc::clone(&survey)));
     Ok(survey)
@@ -195,7 +199,8 @@ impl Survey {
         self.ill.get(topic).copied().unwrap_or(Health::Healthy)
     }
 
-    pub(super) fn of(
+    pub(super) fn at(
+        now: Instant,
         directory: &Directory,
         reports: BTreeMap<BrokerId, Report>,
         degraded: Vec<Degradation>,
@@ -213,7 +218,10 @@ impl Survey {
         for topic in image.topics() {
             for (number, assignment) in (0..).zip(&topic.partitions) {
                 let at = TopicPartition::new(topic.id, number);
-                let health = survey.note_partition(&brokers, topic, at, assignment, brokers.leader(directory, at));
+                let mut leader = brokers.leader(directory, at);
+                let is_electing = is_electing(now, directory, &brokers, at, assignment, leader.as_ref());
+                leader.take_if(|_| is_electing);
+                let health = survey.note_partition(&brokers, topic, at, assignment, leader, is_electing);
                 survey.note_spread(&image, topic, assignment);
                 // The cluster raises its internal topics by itself.
                 if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
@@ -347,6 +355,7 @@ impl Survey {
         at: TopicPartition,
         assignment: &Assignment,
         leader: Option<Leader>,
+        is_electing: bool,
     ) -> Health {
         let fault = |id: BrokerId| brokers.reports.get(&id)?.fault(at);
         let mut health = if assignment.reassignment.is_some() { Health::Moving } else { Health::Healthy };
@@ -374,8 +383,8 @@ impl Survey {
             }
         }
         let Some(leader) = leader else {
-            self.note(Problem::NoLeader, topic);
-            return Health::Unavailable;
+            self.note(if is_electing { Problem::Electing } else { Problem::NoLeader }, topic);
+            return if is_electing { health } else { Health::Unavailable };
         };
         in_sync += leader.in_sync.iter().filter(|id| !assignment.replicas.contains(id)).count();
         // The setting is capped at the number of replicas, as in Kafka.

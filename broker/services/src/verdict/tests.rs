@@ -22,6 +22,18 @@ const THIRD: BrokerId = BrokerId(3);
 const SLOW: Degradation =
     Degradation { broker: THIRD, symptom: Symptom::SlowDisk(500, 2), is_over: false, is_drained: true };
 
+impl Survey {
+    /// Returns the survey of a cluster whose last election is long ago.
+    pub(super) fn of(
+        directory: &Directory,
+        reports: BTreeMap<BrokerId, Report>,
+        degraded: Vec<Degradation>,
+        has_majority: bool,
+    ) -> Self {
+        Self::at(millrace_types::Instant::NEVER, directory, reports, degraded, has_majority)
+    }
+}
+
 /// Returns the directory of broker 1, which reaches 2 and 3. The first of `in_sync` leads all partitions.
 fn cluster(in_sync: &[i32]) -> Arc<Directory> {
     let directory = Arc::clone(&crate::tests::start(&Fake::new()).node.directory);
