@@ -93,7 +93,7 @@ impl DiscoveryState {
             }
         };
         if let Some(answer) = answer.bound() {
-            log(&discovery.address, answer);
+            log(&discovery, answer);
         }
         answer
     }
@@ -143,8 +143,13 @@ impl DiscoveryState {
     }
 }
 
-fn log(from: &PeerAddress, answer: &BoundAnswer) {
+fn log(discovery: &DiscoveryRequest, answer: &BoundAnswer) {
+    let from = &discovery.address;
     match &answer.verdict {
+        // The other broker asks again, and warns by itself if its wait lasts.
+        JoinDecision::Later(why) if discovery.asks_to_join(&answer.cluster_id) => {
+            tracing::info!(peer = %from, why, "another broker has to wait for its admission")
+        }
         JoinDecision::Noted | JoinDecision::Healed => {}
         JoinDecision::Admitted(id) => tracing::info!(%id, peer = %from, "admitted a broker"),
         JoinDecision::Later(why) | JoinDecision::Duplicate(why) | JoinDecision::Refused(why) => {

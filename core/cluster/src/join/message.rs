@@ -25,6 +25,14 @@ pub struct DiscoveryRequest {
     pub purpose: Purpose,
 }
 
+impl DiscoveryRequest {
+    /// Whether the sender applies for admission to the cluster `id`.
+    #[must_use]
+    pub fn asks_to_join(&self, id: &str) -> bool {
+        matches!(&self.purpose, Purpose::Join { cluster_id, .. } if cluster_id == id)
+    }
+}
+
 /// The reason for a discovery request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
