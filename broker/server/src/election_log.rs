@@ -1,8 +1,7 @@
 //! Counts and logs elections and changes of in-sync replicas.
 //!
 //! Losing one broker moves thousands of leaders at once, and a log line for each would drown out everything else. So
-//! each window of a few seconds logs only its first few changes, followed by a count of the rest. Possible record loss
-//! is always logged.
+//! each window of a few seconds logs only its first few changes, followed by a count of the rest.
 
 use metrics::Counter;
 use millrace_raft::{Counters, RoleKind, Status};
@@ -10,6 +9,7 @@ use millrace_types::{Instant, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::metrics as names;
+use crate::recovery_log::RecoveryLog;
 
 /// The maximum number of lines of one kind that are written within [`MOMENT`].
 const MAX_LINES: u64 = 16;
@@ -67,11 +67,11 @@ impl Lines {
 pub(crate) struct ReplicationLogger {
     begun: Counter,
     won: Counter,
-    unclean: Counter,
     shrinks: Counter,
     expansions: Counter,
     resets: Counter,
     lines: Mutex<[Lines; KINDS.len()]>,
+    pub(crate) recoveries: RecoveryLog,
 }
 
 impl ReplicationLogger {
@@ -80,7 +80,7 @@ impl ReplicationLogger {
         Self {
             begun: metrics::counter!(names::ELECTIONS_BEGUN),
             won: metrics::counter!(names::ELECTIONS_WON),
-            unclean: metrics::counter!(names::UNCLEAN_RECOVERY),
+            recoveries: RecoveryLog::new(),
             shrinks: metrics::counter!(names::IN_SYNC_SHRINKS),
             expansions: metrics::counter!(names::IN_SYNC_EXPANSIONS),
             resets: metrics::counter!(names::LOG_RESETS),
@@ -116,25 +116,11 @@ impl ReplicationLogger {
         let partition = partition.partition;
         self.begun.increment(after.elections_begun - before.elections_begun);
         self.won.increment(after.elections_won - before.elections_won);
-        self.unclean.increment(after.unclean_recoveries - before.unclean_recoveries);
         self.shrinks.increment(after.in_sync_shrinks - before.in_sync_shrinks);
         self.expansions.increment(after.in_sync_expansions - before.in_sync_expansions);
         self.resets.increment(after.log_resets - before.log_resets);
         let epoch = state.epoch;
         let in_sync: Vec<i32> = state.in_sync.iter().map(|replica| replica.broker.0).collect();
-        if after.unclean_recoveries > before.unclean_recoveries
-            && let Some((high_watermark, end)) = after.recovered
-        {
-            tracing::warn!(
-                topic,
-                partition,
-                epoch,
-                high_watermark,
-                end,
-                "unanimous election: too few replicas are certain to have all records that they acknowledged. Records from the high \
-                 watermark to the end are kept; acknowledged records from the end on may be lost"
-            );
-        }
         if after.elections_won > before.elections_won && self.may_log(Kind::Elected, now) {
             let why = after.began.map_or("", millrace_raft::ElectionReason::name);
             tracing::info!(topic, partition, epoch, why, ?in_sync, "leadership has begun");

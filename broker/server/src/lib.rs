@@ -29,6 +29,7 @@ pub mod own_client;
 pub mod peer;
 pub mod pool_watch;
 pub mod random;
+mod recovery_log;
 pub mod remote;
 mod repeated_log;
 pub mod signals;

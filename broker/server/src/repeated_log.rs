@@ -28,7 +28,7 @@ const REASONS: [&str; 5] = ["broker", "code", "error", "reason", "why"];
 const SINGLE: [&str; 3] = ["connection", "partition", "peer"];
 
 /// Log targets that are never suppressed: those with their own rate limit, and this module's summary lines.
-const EXEMPT: [&str; 2] = ["millrace_server::election_log", module_path!()];
+const EXEMPT: [&str; 3] = ["millrace_server::election_log", "millrace_server::recovery_log", module_path!()];
 
 /// Identifies a repeated log line by its call site, and by a hash of its message and its `REASONS` fields.
 type Cause = (&'static str, u64);

@@ -67,6 +67,26 @@ impl Broker {
         self.policy.get(Self::JAAS_USERS).is_some_and(|names| names.split(',').any(|one| one == name))
     }
 
+    /// The entry of [`Self::policy`] by which a process claims that its directory is a copy from a clean stop. The
+    /// value is the incarnation that the copy has last registered.
+    pub const COPY_OF: &str = "copy.of";
+
+    /// The entry that the planner puts in the place of a true claim. The value is the incarnation that has made it.
+    pub(crate) const MOVED: &str = "moved.in";
+
+    /// Whether this process has started on a copy from a clean stop, and the metadata know no start in between (M19).
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.policy.get(Self::MOVED).is_some_and(|start| start.parse() == Ok(self.incarnation))
+    }
+
+    /// Returns the registration without the entries about a copy.
+    pub(crate) fn without_move(&self) -> Self {
+        let mut plain = self.clone();
+        plain.policy.retain(|key, _| key != Self::COPY_OF && key != Self::MOVED);
+        plain
+    }
+
     /// Whether the process has `feature`. It may be used only once the cluster supports it.
     #[must_use]
     pub const fn supports(&self, feature: Feature) -> bool {

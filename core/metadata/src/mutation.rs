@@ -10,6 +10,8 @@ pub enum Mutation {
     CountRestoredAcceptor,
     /// M17: a broker whose metadata have lost the other brokers founds the cluster again, or registers alone.
     DecideWithoutForgottenBrokers,
+    /// M19: a copy counts as a move although its original has started again.
+    OldCopyHasMoved,
     /// M15: restored acceptors decide without hearing how far the other brokers are.
     RestoredHearsNobody,
     /// M3: a promise is sent before it is durable.

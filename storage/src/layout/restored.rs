@@ -84,6 +84,13 @@ pub fn unmark(disk: &dyn Disk) -> Result<(), DiskError> {
     joining::remove(disk, RESTORED)
 }
 
+/// Returns the time of the clean stop of the directory `root`, before a start has opened it. A copy that keeps no times
+/// shows the time of the copying.
+#[must_use]
+pub fn clean_stop(root: &Path) -> Option<Duration> {
+    fs::metadata(root.join(identity::CLEAN)).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()
+}
+
 /// Reads the mark. Any file with its name is one, so a script can declare a directory with `touch`.
 pub(super) fn marked(disk: &dyn Disk) -> Result<Option<Evidence>, DiskError> {
     if disk.list(Path::new(""))?.iter().all(|entry| entry.name != RESTORED) {

@@ -10,6 +10,7 @@ use millrace_types::Now;
 use super::arbiter::{ArbiterHost, ArbiterState};
 use super::mailbox::Mailbox;
 use super::turn::{self, Behaviour, TurnOutcome};
+use crate::recovery_log::Recovery;
 
 /// An append of this many bytes is bulk work.
 const BULK_BYTES: usize = 128 << 10;
@@ -48,7 +49,11 @@ pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
         local.shared.meters.witnesses.increment(1);
     }
     let (counters, disk) = (Counters::default(), (false, false));
-    turn::start(PartitionActor { hosted, mailbox: Rc::clone(&mailbox), counters, disk }, mailbox, local);
+    turn::start(
+        PartitionActor { hosted, mailbox: Rc::clone(&mailbox), counters, disk, has_known_leader: false },
+        mailbox,
+        local,
+    );
 }
 
 struct PartitionActor {
@@ -58,6 +63,8 @@ struct PartitionActor {
     counters: Counters,
     /// The last reported state of the replica's disk: whether it hangs, and whether it is full.
     disk: (bool, bool),
+    /// Whether the replica has known a leader since its start.
+    has_known_leader: bool,
 }
 
 impl PartitionActor {
@@ -70,8 +77,17 @@ impl PartitionActor {
             let image = shared.node.directory.image();
             let name = image.topic_by_id(view.partition.topic).map_or("", |topic| &*topic.name);
             let now = shared.clock.instant();
-            shared.replication.tell(now, name, view.partition, &before, &self.counters, &consensus.status());
+            let (status, partition) = (consensus.status(), view.partition);
+            shared.replication.tell(now, name, partition, &before, &self.counters, &status);
+            if self.counters.unclean_recoveries > before.unclean_recoveries
+                && let Some((high_watermark, end)) = self.counters.recovered
+            {
+                let is_first = !self.has_known_leader;
+                let recovery = Recovery { at: now, partition, epoch: status.epoch, high_watermark, end, is_first };
+                shared.replication.recoveries.note(&image, recovery);
+            }
         }
+        self.has_known_leader = self.has_known_leader || view.leader().is_some();
         let disk = if self.hosted.is_stopped() { (false, false) } else { (view.is_hung(), view.is_full()) };
         shared.arbiters.watchdog.replica(std::mem::replace(&mut self.disk, disk), disk);
     }

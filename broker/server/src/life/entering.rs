@@ -25,7 +25,7 @@ use millrace_storage::restored::Evidence;
 use millrace_storage::{
     DataDir, DataDirError, Disk, DiskError, Identity, LockedDir, NewIdentity, list_logs, metadata_remains,
 };
-use millrace_types::DirectoryId;
+use millrace_types::{DirectoryId, Incarnation};
 
 use super::peer_port::{self, PeerPort};
 use super::{banner, discovery_server, journals, restored, returning};
@@ -39,6 +39,8 @@ pub(super) struct JoinedDirectory {
     pub(super) data_dir: DataDir,
     /// Whether this is the first start on a restored directory.
     pub(super) is_restored: bool,
+    /// The last registered start of the original, if the directory may have been moved (rule M19).
+    pub(super) copy_of: Option<Incarnation>,
     /// Whether the stored metadata have no other broker.
     pub(super) is_alone: bool,
     /// Whether it is a copy whose original may still use the remote store.
@@ -118,6 +120,7 @@ pub(super) async fn enter(
             contacts = join(config, &**disk, unformatted, port).await?;
         }
     }
+    let has_stopped_lately = restored::has_stopped_lately(config);
     let data_dir = open(config, locked)?;
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
@@ -135,11 +138,22 @@ pub(super) async fn enter(
     // Damaged metadata may have lost the other brokers.
     let (is_restored, is_alone) = (evidence.is_some(), is_alone && evidence != Some(Evidence::DamagedJournal));
     restored::announce(config, &data_dir, is_alone)?;
+    let may_have_moved = evidence == Some(Evidence::Copied) && data_dir.was_clean() && has_stopped_lately && !is_alone;
+    let copy_of = registered.filter(|_| may_have_moved).map(|own| own.incarnation);
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
     let role = config.peering.role.map(MemberRole::of_log).or(role);
-    Ok(JoinedDirectory { data_dir, is_restored, is_alone, is_copy, port, role: role.unwrap_or_default(), contacts })
+    Ok(JoinedDirectory {
+        data_dir,
+        is_restored,
+        copy_of,
+        is_alone,
+        is_copy,
+        port,
+        role: role.unwrap_or_default(),
+        contacts,
+    })
 }
 
 /// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).

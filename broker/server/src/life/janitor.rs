@@ -52,6 +52,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
             sums.read_pools();
             sums.sample_flushes();
             sums.replication.summarise(sums.clock.instant());
+            sums.replication.recoveries.settle(&sums.node.directory.image(), sums.clock.instant());
             sums.node.sweep_responses();
             sums.node.remote.sweep(sums.clock.instant());
             sums.node.quotas.sweep(sums.clock.instant());

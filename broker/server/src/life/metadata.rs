@@ -33,6 +33,7 @@ pub(super) fn open(
     let (journal, records, report) = data_dir.open_metadata(options)?;
     super::modes::close_folders(config);
     tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
+    let copy_of = entered.copy_of.map(|start| (Broker::COPY_OF.to_owned(), start.to_string()));
     let broker = Broker {
         id: own_id(&config.broker),
         rack: config.broker.get(BROKER_RACK).filter(|rack| !rack.is_empty()),
@@ -42,7 +43,13 @@ pub(super) fn open(
         role: entered.role,
         peer: entered.port.as_ref().map(|port| port.address.clone()),
         feature_level: FEATURE_LEVEL,
-        policy: config.broker.policy().into_iter().chain(super::declared::registration(config)).collect(),
+        policy: config
+            .broker
+            .policy()
+            .into_iter()
+            .chain(super::declared::registration(config))
+            .chain(copy_of)
+            .collect(),
     };
     let delay = u64::try_from(config.broker.get(CLUSTER_FINALIZE_DELAY_MS)).ok();
     let options = MetadataOptions {

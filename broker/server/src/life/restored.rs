@@ -19,6 +19,7 @@ use millrace_types::{ErrorCode, SchemaIdRanges};
 
 use super::majority;
 use super::reminder::WarningTimer;
+use crate::clock::Clock;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::own_client::metadata::submit;
@@ -26,6 +27,15 @@ use crate::state::ServerState;
 
 /// How often a restored broker checks whether the cluster has registered it.
 const INTERVAL: Duration = Duration::from_millis(5);
+
+/// A copy from an earlier stop is taken for a backup, whose original may have run since (rule M19).
+const LONGEST_MOVE: Duration = Duration::from_hours(24);
+
+/// Whether the directory, which is not open yet, was stopped cleanly within the time that a move takes.
+pub(super) fn has_stopped_lately(config: &Config) -> bool {
+    let now = Duration::from_millis(Clock::start().now().wall.unsigned_abs());
+    restored::clean_stop(&config.absolute_data_dir()).is_some_and(|stop| now.saturating_sub(stop) < LONGEST_MOVE)
+}
 
 /// Logs that the directory is restored. A broker that `is_alone` has nobody to catch up with, and starts as it is.
 ///

@@ -130,6 +130,7 @@ impl RunningBroker {
         self.shared.arbiters.watchdog.stop();
         self.arbiters.stop();
         self.shared.audit.close();
+        self.shared.replication.recoveries.settle(&self.shared.node.directory.image(), millrace_types::Instant::NEVER);
         repeated_log::write_counts();
         clean
     }

@@ -61,7 +61,8 @@ impl Log {
     /// Registers this broker again if an older release has dropped its policy during the upgrade.
     fn policy(&self) -> Option<(Instant, Command)> {
         let known = self.durable.broker(self.registration.id)?;
-        (*known != self.registration).then(|| (self.now, Command::RegisterBroker(self.registration.clone())))
+        let differs = *known != self.registration && known.without_move() != self.registration.without_move();
+        differs.then(|| (self.now, Command::RegisterBroker(self.registration.clone())))
     }
 
     /// Returns the command that finalizes the upgrade, and when to submit it.

@@ -58,7 +58,27 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
     }
 }
 
-pub(super) fn register(image: &Image, broker: Broker) -> CommandPlan {
+/// Replaces the claim [`Broker::COPY_OF`] by its result. A process that registers a second time keeps its result.
+fn judge_move(image: &Image, broker: &Broker) -> Broker {
+    let mut judged = broker.without_move();
+    let known = image.broker(broker.id).filter(|known| known.directory == broker.directory);
+    let is_true = |(known, claim): (&Broker, &String)| {
+        if known.incarnation == broker.incarnation { known.has_moved() } else { is_last_start(known, claim) }
+    };
+    if known.zip(broker.policy.get(Broker::COPY_OF)).is_some_and(is_true) {
+        judged.policy.insert(Broker::MOVED.to_owned(), broker.incarnation.to_string());
+    }
+    judged
+}
+
+/// Whether the original has registered no start after the one that was copied (M19).
+#[mutation(OldCopyHasMoved => true)]
+fn is_last_start(known: &Broker, copied: &str) -> bool {
+    copied.parse() == Ok(known.incarnation)
+}
+
+pub(super) fn register(image: &Image, broker: &Broker) -> CommandPlan {
+    let broker = judge_move(image, broker);
     let is_newer = |other: &Broker| other.directory == broker.directory && other.incarnation > broker.incarnation;
     if image.broker(broker.id).is_some_and(is_newer) {
         return CommandPlan::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");

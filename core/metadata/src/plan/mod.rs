@@ -85,7 +85,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan 
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),
         Command::SetConfigs(request) => set_configs::plan(image, request),
-        Command::RegisterBroker(broker) => switches::follow(image, brokers::register(image, broker)),
+        Command::RegisterBroker(broker) => switches::follow(image, brokers::register(image, &broker)),
         Command::Membership(command) => switches::follow(image, brokers::plan(image, command)),
         Command::Security(command) => switches::follow(image, security::plan(image, ids, command)),
         Command::RestoreTopic(request) => restore_topic::plan(image, ids, request),

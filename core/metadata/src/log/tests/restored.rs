@@ -56,6 +56,43 @@ fn without_an_intact_majority_every_broker_is_heard() {
     println!("noticed RestoredHearsNobody: log/tests/restored.rs");
 }
 
+/// Copies the journals of three stopped brokers, lets `rerun` start again on the originals, and starts all on the
+/// copies except `intact`. Returns which brokers count as moved.
+fn moved(rerun: &[i32], intact: &[i32]) -> Vec<i32> {
+    let mut fleet = Fleet::grown(3);
+    let (image, copies) = (fleet.image(1).clone(), fleet.journals.clone());
+    (1..=3).for_each(|id| fleet.stop(id));
+    start(&mut fleet, rerun);
+    fleet.pass(12);
+    (1..=3).for_each(|id| fleet.stop(id));
+    for id in 1..=3 {
+        let mut process = broker(id);
+        if !intact.contains(&id) {
+            fleet.journals.insert(id, copies[&id].clone());
+            fleet.declare_restored(id);
+            process
+                .policy
+                .insert(Broker::COPY_OF.to_owned(), image.broker(process.id).unwrap().incarnation.to_string());
+        }
+        fleet.start(process, Members::joined());
+    }
+    fleet.pass(12);
+    let epoch = fleet.image(1).epoch();
+    fleet.pass(12);
+    assert_eq!(fleet.image(1).epoch(), epoch, "a broker keeps registering");
+    fleet.image(1).brokers().values().filter(|one| one.has_moved()).map(|one| one.id.0).collect()
+}
+
+#[test]
+fn a_copy_has_moved_unless_another_broker_knows_a_later_start_of_its_original() {
+    assert_eq!(moved(&[], &[]), [1, 2, 3]);
+    assert_eq!(moved(&[], &[1, 3]), [2]);
+    let holds = || moved(&[1, 2], &[1]) == [3];
+    assert!(holds());
+    assert!(!with_broken(Some(Mutation::OldCopyHasMoved), holds));
+    println!("noticed OldCopyHasMoved: log/tests/restored.rs");
+}
+
 #[test]
 fn a_split_by_an_unnoticed_snapshot_stops_both_sides() {
     let mut fleet = after_outage(3, &[3], &[2]);
