@@ -185,6 +185,16 @@ def check_boards(cluster: Cluster, port: int) -> None:
     passed(f"{count} panels of {len(boards)} boards have data")
 
 
+def check_kafka_table(port: int) -> None:
+    """Runs after some traffic. Only the series of events that have not happened may be missing."""
+    page = Path(__file__).parents[2] / "docs/reference/kafka_metrics.md"
+    expressions = [text for text in page.read_text().split("`")[1::2] if "millrace_" in text]
+    rare = re.compile("request_errors_total{|logins_total|quota_throttled")
+    empty = [expression for expression in expressions if not query(port, expression) and not rare.search(expression)]
+    until("data for the table of Kafka's metrics", lambda: all(query(port, expression) for expression in empty))
+    passed(f"Prometheus evaluates the {len(expressions)} expressions for Kafka's metrics")
+
+
 def check_alerts(cluster: Cluster, port: int) -> None:
     def raised() -> set[str]:
         names = {series["metric"]["alertname"] for series in query(port, "ALERTS")}
@@ -212,6 +222,7 @@ def main() -> None:
             try:
                 until("the first scrape", lambda: len(query(port, "millrace_build_info")) == 3)
                 check_boards(cluster, port)
+                check_kafka_table(port)
                 check_metrics(cluster)
                 check_alerts(cluster, port)
             finally:

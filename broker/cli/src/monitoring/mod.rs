@@ -54,7 +54,69 @@ pub(crate) fn run(args: &MonitoringArgs) -> CliResult {
 
 #[cfg(test)]
 mod tests {
+    use millrace_server::metrics::{Kind, Metric};
+
     use super::*;
+
+    /// Returns the metric of a series, which may be one of a histogram's.
+    fn metric_of(series: &str) -> Option<Metric> {
+        let of_histogram = ["_bucket", "_count", "_sum"].iter().find_map(|suffix| series.strip_suffix(suffix));
+        let fits =
+            |it: &Metric| if it.kind == Kind::Histogram { of_histogram == Some(it.name) } else { series == it.name };
+        millrace_server::metrics::all().into_iter().find(fits)
+    }
+
+    /// Returns the series and labels in a PromQL expression that no broker has.
+    fn unknown_names(expression: &str) -> Vec<&str> {
+        const OF_PROMETHEUS: [&str; 14] = [
+            "sum",
+            "max",
+            "min",
+            "count",
+            "by",
+            "rate",
+            "increase",
+            "histogram_quantile",
+            "time",
+            "job",
+            "instance",
+            "up",
+            "or",
+            "vector",
+        ];
+        let unquoted = expression.split('"').step_by(2);
+        let words = unquoted.flat_map(|part| part.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        let mut words: Vec<&str> = words.filter(|word| word.starts_with(char::is_alphabetic)).collect();
+        let metrics: Vec<Metric> = words.iter().filter_map(|word| metric_of(word)).collect();
+        let is_label = |word: &str| {
+            let is_bound = word == "le" && expression.contains("_bucket");
+            let has_it = |metric: &Metric| metric.labels.split(',').any(|label| label.trim() == word);
+            is_bound || (!metrics.is_empty() && metrics.iter().all(has_it))
+        };
+        words.retain(|word| !OF_PROMETHEUS.contains(word) && metric_of(word).is_none() && !is_label(word));
+        words
+    }
+
+    #[test]
+    fn the_table_of_kafkas_metrics_names_only_metrics_and_labels_that_exist() {
+        assert_eq!(
+            unknown_names(r#"sum by (topic) (millrace_groups{api="x"}) + millrace_no"#),
+            ["topic", "api", "millrace_no"]
+        );
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka_metrics.md"));
+        let page = page.unwrap();
+        let cells: Vec<&str> =
+            page.lines().filter(|line| line.starts_with("| `")).filter_map(|row| row.split(" | ").nth(1)).collect();
+        assert!(cells.len() > 50, "{cells:?}");
+        for cell in cells {
+            assert!(cell.starts_with('`') || cell.starts_with("None, because "), "{cell}");
+        }
+        let quoted = page.split('`').skip(1).step_by(2);
+        for expression in quoted.filter(|text| text.contains("millrace_")) {
+            assert!(unknown_names(expression).is_empty(), "{expression}: {:?}", unknown_names(expression));
+        }
+    }
 
     #[test]
     fn alerts_and_boards_name_only_metrics_that_exist() {
