@@ -45,3 +45,7 @@ pub const LOCK_LIMIT_TAG: i32 = 10_021;
 
 /// The tagged field of a Metadata response that names a broker if others would serve the client better.
 pub const AVOID_TAG: i32 = 10_006;
+
+/// The tagged field by which ListGroups asks how long groups have been unused. The row of such a group then has it, with
+/// the milliseconds since its last member or commit as an int64.
+pub const IDLE_TAG: i32 = 10_030;

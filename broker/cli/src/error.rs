@@ -73,6 +73,18 @@ pub(super) const NO_STORE: &str = "`millrace kv create TOPIC` creates a store.";
 
 const IS_QUEUE: &str = "The group is a queue with unfinished jobs. `millrace queue delete --force` deletes it.";
 
+const NO_ROOM_FOR_GROUP: &str = "The broker's memory for groups has no room for the group's owner. `millrace group delete \
+    --idle 1h` lists the unused groups, and deletes them with --yes. Or raise group.state.total.bytes.";
+
+/// The ways in which a client notices that a broker has closed its connection without a response.
+const CLOSED_AT_ONCE: [&str; 4] =
+    ["closes it without a response", "Connection reset", "Broken pipe", "the TLS handshake was interrupted"];
+
+/// A broker cannot say why it refuses a connection, since it has no request to answer.
+const TOO_MANY_CONNECTIONS: &str = "The port is open, but new connections are closed. This address may have too many: \
+    see max.connections.per.ip, max.connections and the broker's log. Otherwise the broker is stopping or hangs, or a \
+    proxy does not reach it. `millrace cluster status --admin HOST:9644` asks without a Kafka connection.";
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let (code, hint) = advice(&error);
@@ -102,6 +114,11 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             EXIT_UNREACHABLE,
             "The broker runs, but closes the connection. Its log has the reason. Does it need --client-config?",
         ),
+        ClientError::NoBroker { reason, .. } | ClientError::BrokerUnreachable { reason, .. }
+            if CLOSED_AT_ONCE.iter().any(|text| reason.contains(text)) =>
+        {
+            (EXIT_UNREACHABLE, TOO_MANY_CONNECTIONS)
+        }
         ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
             EXIT_UNREACHABLE,
             "Is a broker running there? Start one with `millrace serve`, or name another with --bootstrap.",
@@ -124,9 +141,11 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
         ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
         ClientError::Broker { api: "DeleteGroups", code: ErrorCode::PolicyViolation, .. } => (EXIT_REFUSED, IS_QUEUE),
         ClientError::Broker { api: "ListOffsets", code: ErrorCode::PolicyViolation, .. } => (EXIT_REFUSED, NO_STORE),
-        ClientError::Broker { api: "OffsetCommit", code: ErrorCode::PolicyViolation, .. } => {
-            (EXIT_REFUSED, "The group's owner has no room. Delete groups, or raise group.state.total.bytes.")
-        }
+        ClientError::Broker {
+            api: "OffsetCommit" | "JoinGroup" | "SyncGroup",
+            code: ErrorCode::PolicyViolation,
+            ..
+        } => (EXIT_REFUSED, NO_ROOM_FOR_GROUP),
         ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
         ClientError::Timeout { cause: None, .. } => (
             EXIT_UNREACHABLE,

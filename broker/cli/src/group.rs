@@ -13,6 +13,7 @@ use super::connect::{ConnectFlags, block_on, partitions_of, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
+use super::group_idle::{IdleFlags, delete_idle};
 use super::http::segment;
 use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
@@ -43,11 +44,14 @@ enum GroupCommand {
         all: bool,
     },
     /// Delete groups that have no members.
-    #[command(after_help = "Example:\n  millrace group delete readers")]
+    #[command(after_help = "Examples:\n  millrace group delete readers\n  \
+                            millrace group delete --idle 1d --prefix test- --yes")]
     Delete {
         /// Ids of the groups.
-        #[arg(required = true)]
+        #[arg(required_unless_present = "idle", conflicts_with_all = ["idle", "prefix", "yes", "dry_run"])]
         groups: Vec<String>,
+        #[command(flatten)]
+        unused: IdleFlags,
     },
     /// Delete the offsets of a group in a topic that it no longer reads.
     #[command(after_help = "Example:\n  millrace group delete-offsets readers --topic orders")]
@@ -142,7 +146,8 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &GroupCommand)
         GroupCommand::List => list(connect, admin).await,
         // `all` can be ignored: with --all, `groups` is empty, which `describe` takes to mean all groups.
         GroupCommand::Describe { groups, all: _ } => describe(connect, admin, groups).await,
-        GroupCommand::Delete { groups } => {
+        GroupCommand::Delete { groups, unused } if groups.is_empty() => delete_idle(connect, admin, unused).await,
+        GroupCommand::Delete { groups, .. } => {
             let names: Vec<&str> = groups.iter().map(String::as_str).collect();
             let outcomes = admin.delete_groups(&names).await?;
             settle(connect, "deleted", explain(admin, Kind::Group, outcomes).await)

@@ -28,6 +28,7 @@ mod exit_code;
 mod explain;
 mod group;
 mod group_describe;
+mod group_idle;
 mod http;
 mod kafka_route;
 mod kv;

@@ -155,10 +155,15 @@ fn admit(
                     shared.meters.refused_in_all.increment(1);
                     tracing::warn!(connections = wanted, "a connection is refused: memory.budget.bytes allows no more");
                 }
-                ExceededLimit::Total => shared.meters.refused_in_all.increment(1),
-                ExceededLimit::PerAddress => shared.meters.refused_per_ip.increment(1),
+                ExceededLimit::Total => {
+                    shared.meters.refused_in_all.increment(1);
+                    tracing::warn!(%client, "a connection is refused: max.connections is reached");
+                }
+                ExceededLimit::PerAddress => {
+                    shared.meters.refused_per_ip.increment(1);
+                    tracing::warn!(%client, "a connection is refused: its address has reached max.connections.per.ip");
+                }
             }
-            tracing::debug!(%client, ?exceeded, "closed a connection: too many connections");
             return Ok(());
         }
     };

@@ -26,6 +26,7 @@ struct Past {
     refusals: u64,
     refused_at: Option<Instant>,
     short_since: Option<Instant>,
+    was_alarming: bool,
 }
 
 /// The state of a pool that has a limit.
@@ -44,7 +45,15 @@ impl PoolWatch {
         let mut pasts = self.0.lock();
         let state = |pool: &Pool| {
             let (kind, usage) = (pool.kind(), pool.usage());
-            PoolState { is_alarming: pasts.entry(kind).or_default().note(kind.when_full(), &usage, now), kind, usage }
+            let past = pasts.entry(kind).or_default();
+            let state = PoolState { is_alarming: past.note(kind.when_full(), &usage, now), kind, usage };
+            // Many responses have no field for a message. The pool `disk` logs its refusals itself, with the topic.
+            if !std::mem::replace(&mut past.was_alarming, state.is_alarming) && state.is_alarming && kind != Kind::Disk
+            {
+                let Concern { summary, advice, .. } = state.concern();
+                tracing::warn!(reason = summary, advice, "clients lack room in a pool");
+            }
+            state
         };
         pools.iter().filter(|pool| pool.size() != usize::MAX).map(state).collect()
     }
@@ -98,12 +107,19 @@ fn advice(kind: Kind) -> String {
             return "Let the largest owner use fewer transactional ids, lower transactional.id.expiration.ms, or raise \
                     transaction.state.total.bytes.".into();
         }
-        Kind::Groups | Kind::GroupMembers => {
-            return "Let the largest owner remove unused groups and members, or raise group.state.total.bytes.".into();
+        Kind::Groups => {
+            return "`millrace group delete --idle 1h` lists the unused groups, and deletes them with --yes. Or raise \
+                    group.state.total.bytes."
+                .into();
+        }
+        Kind::GroupMembers => {
+            return "Let the largest owner stop unused consumers, or raise group.state.total.bytes.".into();
+        }
+        Kind::Replicas => {
+            return "Let the largest owner delete topics, or raise memory.budget.bytes or max.replicas.".into();
         }
         Kind::Keys => "delete keys",
         Kind::Schemas => "delete old versions permanently",
-        Kind::Replicas => "delete topics",
         Kind::Segments => "raise segment.bytes and segment.ms of its topics, whose small values have no effect now",
         Kind::Delayed => "delay fewer jobs",
         _ => "keep fewer requests open",

@@ -9,8 +9,8 @@
 //!
 //! A request beyond a limit gets these errors:
 //!
-//! - A join without room in `groups` or `group_members`; `group.max.size`: GROUP_MAX_SIZE_REACHED.
-//! - New offsets without room in `groups`: POLICY_VIOLATION.
+//! - `group.max.size`: GROUP_MAX_SIZE_REACHED.
+//! - A join or new offsets without room in `groups` or `group_members`: POLICY_VIOLATION.
 //! - 200,000 waiting requests; 64 MiB of waiting records; staged offsets without room in `group_members`:
 //!   COORDINATOR_NOT_AVAILABLE.
 //! - `max.message.bytes` for the offsets of one `TxnOffsetCommit`: INVALID_COMMIT_OFFSET_SIZE.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_pools::Full;
-use millrace_types::{ErrorCode, LeaderEpoch, MarkerSpan, Offset, TopicId};
+use millrace_pools::{Full, Kind};
+use millrace_types::{ErrorCode, LeaderEpoch, MarkerSpan, Offset, Timestamp, TopicId};
 
 use crate::config::Assignor;
 use crate::import::{HeldImports, ImportResult};
@@ -209,6 +209,8 @@ pub struct ListedGroup {
     pub group_type: GroupType,
     /// The name of the group's state.
     pub state: &'static str,
+    /// The time of its last member or commit. `None` while it is in use, and for a share group.
+    pub idle_since: Option<Timestamp>,
 }
 
 /// An error with an explanation for the user.
@@ -232,8 +234,12 @@ impl DescribedMember {
 impl From<Full> for Refusal {
     /// Clients report this code to the application. With a retriable one they would retry forever.
     fn from(full: Full) -> Self {
-        let text = format!("The group cannot grow: {full}. Remove unused groups, or raise group.state.total.bytes.");
-        Self::new(ErrorCode::GroupMaxSizeReached, &text)
+        let remedy = match full.kind {
+            Kind::Groups => "`millrace group delete --idle 1h` lists the unused groups, and deletes them with --yes",
+            _ => "Stop unused consumers",
+        };
+        let text = format!("The group is refused: {full}. {remedy}. Or raise group.state.total.bytes.");
+        Self::new(ErrorCode::PolicyViolation, &text)
     }
 }
 

@@ -4,14 +4,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
-use kafka_protocol::messages::ListGroupsRequest;
-use kafka_protocol::messages::list_groups_response::ListedGroup;
 use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_types::BrokerId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::summary::GroupSummary;
+use super::summary::{GroupSummary, Listed, listed};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
 use crate::history::{self, GroupStats};
@@ -39,6 +36,9 @@ pub(crate) struct GroupRow {
     summary: GroupSummary,
     /// The number of members.
     members: Option<usize>,
+    /// The seconds since its last member or commit; `null` while it is in use, for a share group, and if its
+    /// coordinator has an older release.
+    idle_seconds: Option<u64>,
     /// The topics that the group reads.
     topics: Vec<String>,
     /// The lag in records.
@@ -81,8 +81,8 @@ pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply
     Box::pin(async move {
         let order = paging.order(&["id", "state", "lag", "lag_seconds", "members"])?;
         let ((listed, unknown), (mut sampled, _)) = join(all(&caller), history::groups(&caller, |_| true)).await;
-        let rows = listed.into_values().filter(|group| paging.matches(&group.id));
-        let mut rows: Vec<GroupRow> = rows.map(|group| row(sampled.remove(&group.id), group)).collect();
+        let rows = listed.into_values().filter(|group| paging.matches(&group.summary.id));
+        let mut rows: Vec<GroupRow> = rows.map(|group| row(sampled.remove(&group.summary.id), group)).collect();
         if let Some(topic) = filter.topic.as_ref().filter(|topic| !topic.is_empty()) {
             rows.retain(|row| row.topics.contains(topic));
         }
@@ -102,10 +102,11 @@ pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply
     })
 }
 
-fn row(stats: Option<GroupStats>, summary: GroupSummary) -> GroupRow {
+fn row(stats: Option<GroupStats>, Listed { summary, idle_seconds }: Listed) -> GroupRow {
     let lag = stats.as_ref().map(|stats| stats.lag);
     GroupRow {
         summary,
+        idle_seconds,
         // The Kafka protocol refuses to describe the members of a group that is assigned a hidden topic.
         members: stats.as_ref().filter(|stats| stats.is_whole).map(|stats| stats.members),
         topics: stats.iter().flat_map(|stats| &stats.topics).map(ToString::to_string).collect(),
@@ -119,7 +120,7 @@ fn row(stats: Option<GroupStats>, summary: GroupSummary) -> GroupRow {
 }
 
 /// Returns the groups of all coordinators by id. While a group moves, both its old and its new one may list it.
-async fn all(caller: &Caller) -> (BTreeMap<String, GroupSummary>, Vec<UnknownGroups>) {
+async fn all(caller: &Caller) -> (BTreeMap<String, Listed>, Vec<UnknownGroups>) {
     let asked =
         coordinators::of_topic(caller, CONSUMER_OFFSETS).into_iter().map(|(coordinator, partitions)| async move {
             let listed = match coordinator {
@@ -132,22 +133,9 @@ async fn all(caller: &Caller) -> (BTreeMap<String, GroupSummary>, Vec<UnknownGro
     let (mut groups, mut unknown) = (BTreeMap::new(), Vec::new());
     for answer in join_all(asked).await {
         match answer {
-            Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.id.clone(), group))),
+            Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.summary.id.clone(), group))),
             Err(lacking) => unknown.push(lacking),
         }
     }
     (groups, unknown)
-}
-
-/// Returns the groups of one coordinator.
-async fn listed(caller: &Caller, broker: BrokerId) -> Result<Vec<GroupSummary>, ServiceError> {
-    let response = coordinators::read(caller, broker, &ListGroupsRequest::default(), 5).await?;
-    ServiceError::check(response.error_code, None)?;
-    let summary = |group: ListedGroup| GroupSummary {
-        id: group.group_id.to_string(),
-        state: group.group_state.to_string(),
-        protocol_type: group.protocol_type.to_string(),
-        group_type: group.group_type.to_string(),
-    };
-    Ok(response.groups.into_iter().map(summary).collect())
 }

@@ -1,6 +1,7 @@
 //! Lists and changes groups, and lists the transactions that hold them back.
 
 mod describe;
+mod idle;
 mod list;
 mod remove;
 mod reset;
@@ -9,6 +10,7 @@ mod target;
 mod transactions;
 
 pub use describe::{GroupDescription, describe_group};
+pub(crate) use idle::idle_concern;
 pub use list::{GroupFilter, GroupList, list_groups};
 pub use remove::{DeletedOffsets, delete_group, delete_offsets};
 pub use reset::{Reset, ResetResult, reset_offsets};

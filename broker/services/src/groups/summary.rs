@@ -1,7 +1,10 @@
 //! The parts that the services for groups share.
 
-use kafka_protocol::messages::GroupId;
+use bytes::Bytes;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{GroupId, ListGroupsRequest};
 use kafka_protocol::protocol::StrBytes;
+use millrace_protocol::IDLE_TAG;
 use millrace_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -22,6 +25,31 @@ pub(crate) struct GroupSummary {
     pub(super) protocol_type: String,
     /// The protocol by which the group rebalances: `classic`, `consumer` (KIP-848), or `share` (KIP-932).
     pub(super) group_type: String,
+}
+
+/// A group as its coordinator lists it.
+#[derive(Debug)]
+pub(super) struct Listed {
+    pub(super) summary: GroupSummary,
+    pub(super) idle_seconds: Option<u64>,
+}
+
+/// Returns the groups of one coordinator.
+pub(super) async fn listed(caller: &Caller, broker: BrokerId) -> Result<Vec<Listed>, ServiceError> {
+    let request = ListGroupsRequest::default().with_unknown_tagged_field(IDLE_TAG, Bytes::new());
+    let response = coordinators::read(caller, broker, &request, 5).await?;
+    ServiceError::check(response.error_code, None)?;
+    let listed = |group: ListedGroup| {
+        let idle = group.unknown_tagged_fields.get(&IDLE_TAG).and_then(|field| field.first_chunk().copied());
+        let summary = GroupSummary {
+            id: group.group_id.to_string(),
+            state: group.group_state.to_string(),
+            protocol_type: group.protocol_type.to_string(),
+            group_type: group.group_type.to_string(),
+        };
+        Listed { summary, idle_seconds: idle.map(|millis| u64::from_be_bytes(millis) / 1_000) }
+    };
+    Ok(response.groups.into_iter().map(listed).collect())
 }
 
 pub(super) fn group_id(id: &str) -> GroupId {

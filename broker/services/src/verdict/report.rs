@@ -244,6 +244,7 @@ pub(crate) fn questions() -> Vec<Question> {
 /// The body lists the brokers that the asking broker does not reach. An older release sends none, and ignores it.
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
+    let idle = crate::groups::idle_concern(&caller).await;
     let (host, now) = (caller.host.clone(), caller.host.instant());
     let own = move || {
         let of_heartbeats = caller.node.directory.vitals().flush_time();
@@ -254,7 +255,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
         to_json(&Report {
             slow_flush: u64::try_from(flush_time.as_millis()).ok().filter(|ms| *ms >= 1_000),
             not_ready: caller.host.why_not_ready(),
-            concerns: caller.host.concerns().into_iter().chain(topics).chain(room()).collect(),
+            concerns: caller.host.concerns().into_iter().chain(idle).chain(topics).chain(room()).collect(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
             ..Report::of(&caller.node, now, Alarms::of(&caller))
         })

@@ -20,7 +20,6 @@ use crate::common::{Client, produce_request, text, until};
 
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const POLICY_VIOLATION: i16 = 44;
-const GROUP_MAX_SIZE_REACHED: i16 = 81;
 
 /// The key types of `FindCoordinator`.
 const GROUP: i8 = 0;
@@ -46,7 +45,7 @@ pub(super) const GROUP_MEMBERS: Trial = Trial {
     settings: &[],
     flood: |teams, size| {
         let mut red = connect(teams, "red", GROUP);
-        flood(size / 18_000, GROUP_MAX_SIZE_REACHED, |number| join(&mut red, &format!("red.{number}")));
+        flood(size / 18_000, POLICY_VIOLATION, |number| join(&mut red, &format!("red.{number}")));
         Box::new(())
     },
     work: |teams, user| {

@@ -43,6 +43,22 @@ impl Group {
         }
     }
 
+    /// The time of the last member or commit, if the group has no members. A group that waits for the end of a
+    /// transaction or for the promotion of a mirror is not idle.
+    pub(super) fn idle_since(&self) -> Option<Timestamp> {
+        if self.state != GroupState::Empty || self.has_members() || !self.pending.is_empty() || self.has_staged() {
+            return None;
+        }
+        let mut last = self.consumer().map_or(self.state_since, ConsumerGroup::empty_since);
+        for value in self.offsets.values().flat_map(|partitions| partitions.values()) {
+            if matches!(value.mark, Some(OffsetMark::Imported(_))) {
+                return None;
+            }
+            last = last.max(Some(value.commit_timestamp));
+        }
+        last
+    }
+
     /// The offsets for which `is_expired` is true, excluding offsets of subscribed topics.
     fn expired_offsets(&self, is_expired: impl Fn(&OffsetValue) -> bool) -> Vec<(Arc<str>, i32)> {
         let mut found = Vec::new();

@@ -50,6 +50,6 @@ impl Group {
             Some(consumer) => (GroupType::Consumer, CONSUMER.into(), consumer.state().name()),
             None => (GroupType::Classic, self.protocol_type.clone().unwrap_or_default(), self.state.name()),
         };
-        ListedGroup { group: self.id.clone(), group_type, protocol_type, state }
+        ListedGroup { group: self.id.clone(), group_type, protocol_type, state, idle_since: self.idle_since() }
     }
 }

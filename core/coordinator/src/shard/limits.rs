@@ -80,9 +80,9 @@ impl GroupShard {
             if !request.member_id.is_empty() {
                 return Err(ErrorCode::UnknownMemberId);
             }
-            self.check_new_group(&request.group).map_err(|_| ErrorCode::GroupMaxSizeReached)?;
+            self.check_new_group(&request.group).map_err(|_| ErrorCode::PolicyViolation)?;
         }
-        self.check_members(&request.group, self.join_growth(request)).map_err(|_| ErrorCode::GroupMaxSizeReached)
+        self.check_members(&request.group, self.join_growth(request)).map_err(|_| ErrorCode::PolicyViolation)
     }
 
     /// The room that a `JoinGroup` needs among the members.
@@ -104,8 +104,7 @@ impl GroupShard {
         let Some(group) = self.groups.get(&request.group) else { return Ok(()) };
         let sent: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
         let free = group.assignment_bytes().max(group.usage().members * SMALL_ASSIGNMENT);
-        self.check_members(&request.group, COPIES * sent.saturating_sub(free))
-            .map_err(|_| ErrorCode::GroupMaxSizeReached)
+        self.check_members(&request.group, COPIES * sent.saturating_sub(free)).map_err(|_| ErrorCode::PolicyViolation)
     }
 
     /// Checks that there is room for the new group `id` with its record, which stays after all members have left.

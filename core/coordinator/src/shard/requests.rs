@@ -81,7 +81,7 @@ impl GroupShard {
 
     fn join(&mut self, now: Now, token: u64, request: &JoinGroup, out: &mut Outcome) {
         let mut checked = self.check_join(request);
-        if checked == Err(ErrorCode::GroupMaxSizeReached) && self.revoke_pending_ids(now, request, out) {
+        if checked == Err(ErrorCode::PolicyViolation) && self.revoke_pending_ids(now, request, out) {
             checked = self.check_join(request);
         }
         if let Err(error) = checked {

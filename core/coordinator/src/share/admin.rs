@@ -37,6 +37,7 @@ impl ShareGroups {
             protocol_type: SHARE.into(),
             group_type: GroupType::Share,
             state: group.state().name(),
+            idle_since: None,
         })
     }
 

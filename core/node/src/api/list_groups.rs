@@ -7,8 +7,9 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ApiKey, GroupId, ListGroupsRequest, ListGroupsResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse, GroupType};
 use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_types::ErrorCode;
+use millrace_protocol::IDLE_TAG;
 use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Timestamp};
 
 use super::access::Resource;
 use super::groups::{self, Answered, string};
@@ -32,6 +33,7 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListGroupsRequest = wire::decode(body, cx.version)?;
     let states: Vec<String> = request.states_filter.iter().map(|state| state.to_string()).collect();
     let image = cx.image();
+    let idle_until = request.unknown_tagged_fields.contains_key(&IDLE_TAG).then_some(cx.now.wall);
     let filter = request.types_filter;
     let is_asked =
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
@@ -46,13 +48,14 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     // Many monitors give up at the first error.
     listing::ask(cx, topic, Duration::ZERO, call, move |version, answers| {
-        finish(version, answers.into_iter().map(groups::read).collect(), is_shown)
+        finish(version, answers.into_iter().map(groups::read).collect(), idle_until, is_shown)
     })
 }
 
 fn finish(
     version: i16,
     answers: Vec<Answered>,
+    idle_until: Option<Timestamp>,
     is_shown: impl Fn(&millrace_coordinator::ListedGroup) -> bool,
 ) -> Result<Frame, WireError> {
     let mut groups = Vec::new();
@@ -70,7 +73,10 @@ fn finish(
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));
     let listed = groups.iter().map(|group| {
+        let idle = idle_until.zip(group.idle_since).map(|(now, since)| now.saturating_sub(since).max(0));
+        let tagged = idle.map(|millis| (IDLE_TAG, Bytes::copy_from_slice(&millis.to_be_bytes())));
         ListedGroup::default()
+            .with_unknown_tagged_fields(tagged.into_iter().collect())
             .with_group_id(GroupId(string(&group.group)))
             .with_protocol_type(string(&group.protocol_type))
             .with_group_state(if version >= 4 { string(group.state) } else { string("") })

@@ -18,7 +18,7 @@ use crate::coverage::Case;
 /// The kibibytes of each member's metadata, which the coordinator keeps three times. Together they exceed the pool, and
 /// the small ones take any room that the large ones leave.
 const SIZES: [usize; 13] = [256, 256, 256, 256, 256, 128, 64, 32, 16, 8, 4, 2, 1];
-const REFUSED: ErrorCode = ErrorCode::GroupMaxSizeReached;
+const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
 
 /// Ends when, after the faults, the greedy user is refused while another one is served.
 pub(super) async fn run(handle: Handle) {
