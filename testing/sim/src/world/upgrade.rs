@@ -13,8 +13,8 @@ use crate::invariant::returnable;
 use crate::options::UpgradeOptions;
 use crate::queue::Micros;
 
-/// The length of the lasting fault, which is twice the time that a verdict takes.
-const LASTING: Micros = 4_000_000;
+/// The length of the lasting fault, which is a little more than a verdict takes.
+const LASTING: Micros = 10_000_000;
 /// The faults go on for so long after the finalization.
 const AFTERMATH: Micros = 1_500_000;
 /// The faults end after this time, even if they have held the upgrade up.
