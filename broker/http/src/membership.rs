@@ -33,6 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(list_operations, RouteAccess::Cluster(acl::Operation::Describe)),
         Route::new(describe_operation, RouteAccess::Cluster(acl::Operation::Describe)),
         Route::new(cancel, RouteAccess::Cluster(acl::Operation::Alter)),
+        Route::new(undrain, RouteAccess::Cluster(acl::Operation::Alter)),
         Route::new(finalize, RouteAccess::Cluster(acl::Operation::Alter)),
         Route::new(forget, RouteAccess::Cluster(acl::Operation::Alter)),
     ];
@@ -81,6 +82,23 @@ async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, Ap
         (Err(refusal), Err(missing)) if refusal.status_code() == StatusCode::CONFLICT => Err(missing),
         (cancelled, found) => cancelled.and(found).map(Json),
     }
+}
+
+/// Lets a drained broker lead again. If it was drained as degraded, the same cause does not drain it for an hour.
+#[utoipa::path(tag = "cluster", params(("id", description = "The broker's id")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/brokers/{id}/drain")]
+async fn undrain(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
+    let (broker, image) = (BrokerId(*id), caller.node.directory.image());
+    if image.broker(broker).is_none() {
+        return Err(ApiError::missing(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {broker}")));
+    }
+    millrace_services::undrain::undrain(&caller, broker).await?;
+    let drain = image.membership().operation_of(broker).filter(|one| one.kind == OperationKind::Drain { broker });
+    if let Some(drain) = drain {
+        change(&caller, MembershipCommand::Cancel(drain.number)).await?;
+    }
+    Ok(HttpResponse::NoContent().finish())
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -2,6 +2,7 @@
 //!
 //! The state machines (cores) receive the time as an argument; all other parts of the broker use a [`Clock`].
 
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use millrace_types::{Instant, Now, Timestamp};
@@ -36,6 +37,15 @@ impl Clock {
     pub(crate) fn deadline(&self, at: Instant) -> Option<std::time::Instant> {
         self.start.checked_add(Duration::from_micros(at.as_micros()))
     }
+}
+
+/// Returns for how long the machine has slept since the first call. The boot clock runs on in a sleep, and the monotonic
+/// clock does not.
+pub(crate) fn time_asleep() -> Duration {
+    static START: LazyLock<(std::time::Instant, boot_time::Instant)> =
+        LazyLock::new(|| (std::time::Instant::now(), boot_time::Instant::now()));
+    let (monotonic, boot) = *START;
+    boot.elapsed().saturating_sub(monotonic.elapsed())
 }
 
 /// Returns the milliseconds since the Unix epoch; 0 when the machine's clock is before it.

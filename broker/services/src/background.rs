@@ -20,6 +20,7 @@ fn questions() -> Vec<Question> {
         crate::history::questions(),
         crate::lag::leaders::questions(),
         crate::tiers::questions(),
+        crate::undrain::questions(),
         crate::verdict::questions(),
         crate::registry::questions(),
     ];

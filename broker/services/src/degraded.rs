@@ -10,9 +10,10 @@ pub(crate) fn verdicts(directory: &Directory) -> Vec<Degradation> {
 
 /// Names the broker, the cause, the figure and the drain, without a full stop.
 pub(crate) fn summary(verdict: &Degradation) -> String {
-    let Degradation { broker, symptom, is_over, is_drained } = *verdict;
+    let Degradation { broker, symptom, is_over, is_drained, quiet_seconds, .. } = *verdict;
+    let left = quiet_seconds.map(|seconds| format!(" for {}", time(seconds))).unwrap_or_default();
     match (is_over, is_drained) {
-        (true, _) => format!("Broker {broker} has recovered, and is still drained. Its last symptom: {symptom}"),
+        (true, _) => format!("Broker {broker} has recovered, and is still drained{left}. Its last symptom: {symptom}"),
         (false, true) => format!("Broker {broker} is degraded: {symptom}. It is drained"),
         (false, false) => format!("Broker {broker} is degraded: {symptom}. It is not drained"),
     }
@@ -22,8 +23,17 @@ pub(crate) fn summary(verdict: &Degradation) -> String {
 pub(crate) fn advice(verdict: &Degradation) -> String {
     const NETWORK: &str = "packet loss, bandwidth, firewalls and the MTU";
     let id = verdict.broker;
+    let end = match verdict.quiet_seconds {
+        Some(_) if verdict.is_over => {
+            format!("It then leads again. `millrace cluster undrain {id}` ends the drain now.")
+        }
+        Some(seconds) => {
+            format!("The drain ends {} after the symptom, or with `millrace cluster undrain {id}`.", time(seconds))
+        }
+        None => "It leads again after a quiet minute, or up to 64 minutes after relapses.".to_owned(),
+    };
     if verdict.is_over {
-        return "It leads again after a quiet minute, or up to 64 minutes after relapses.".to_owned();
+        return end;
     }
     let remedy = match verdict.symptom {
         Symptom::SlowDisk(..) => format!("Check the disk of broker {id} for errors, throttling and other users."),
@@ -36,12 +46,16 @@ pub(crate) fn advice(verdict: &Degradation) -> String {
         Symptom::RefusesClients(_) => format!("Check max.connections and the limit of open files on broker {id}."),
         Symptom::ListenerLost => format!("Check the advertised address of broker {id}, and the firewalls on the way."),
     };
-    let drain = if verdict.is_drained {
-        "Meanwhile it leads only as a last resort."
-    } else {
-        "Only one broker is drained at a time, and none with broker.degraded.drain.enable=false."
+    let drain = match verdict.undrained_seconds {
+        _ if verdict.is_drained => format!("Meanwhile it leads only as a last resort. {end}"),
+        Some(seconds) => format!("An operator has ended its drain, which can begin again in {}.", time(seconds)),
+        None => "Only one broker is drained at a time, and none with broker.degraded.drain.enable=false.".to_owned(),
     };
     format!("{remedy} {drain}")
+}
+
+fn time(seconds: u32) -> String {
+    if seconds < 120 { format!("{seconds} s") } else { format!("{} min", seconds.div_ceil(60)) }
 }
 
 /// Whether the clients of a partition wait for the degraded broker. `waits_for_all` stands for `ack.policy=isr`.

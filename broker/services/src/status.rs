@@ -75,6 +75,9 @@ pub struct BrokerStatus {
     /// Whether it hands its leaderships over, because it is degraded or has only just recovered.
     #[serde(default)]
     pub drained: bool,
+    /// The time without symptoms after which that drain ends by itself.
+    #[serde(default)]
+    pub drain_seconds_left: Option<u32>,
     /// Whether the responding broker has a session with this broker. True for the responding broker itself.
     pub reachable: bool,
     /// The broker's liveness according to gossip, which also probes it through other brokers: `alive`, `suspect` or
@@ -243,6 +246,7 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
         state: state.to_owned(),
         degraded: verdict.filter(|one| !one.is_over).map(|one| one.symptom.cause().to_owned()),
         drained: verdict.is_some_and(|one| one.is_drained),
+        drain_seconds_left: verdict.filter(|one| one.is_drained).and_then(|one| one.quiet_seconds),
         reachable: directory.is_reachable(id),
         gossip: liveness.map(str::to_owned),
         load: gossip.and_then(|gossip| gossip.load).map(load),

@@ -66,7 +66,8 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Let a drained broker lead partitions again.
+    /// Let a drained broker lead partitions again. If it was drained as degraded, the same cause does not drain it for
+    /// an hour.
     Undrain {
         /// Id of the broker.
         broker: i32,

@@ -117,15 +117,20 @@ fn only_operation(flags: &AdminFlags) -> Result<u64, CliError> {
 
 fn undrain(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
     let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
-    if !status.brokers.iter().any(|known| known.id == broker) {
+    let Some(known) = status.brokers.iter().find(|known| known.id == broker) else {
         return Err(CliError::missing(format!("there is no broker {broker}")));
-    }
+    };
     let drain = status.operations.iter().find(|one| one.kind == Kind::Drain && one.broker == Some(broker));
+    // Every release has this route, but only newer ones have the next.
+    if let Some(drain) = drain {
+        flags.ask::<Value>("DELETE", &format!("cluster/operations/{}", drain.number), None)?;
+    }
+    if known.drained {
+        flags.ask::<()>("DELETE", &format!("brokers/{broker}/drain"), None)?;
+    }
     let (result, text) = match drain {
-        Some(drain) => {
-            flags.ask::<Value>("DELETE", &format!("cluster/operations/{}", drain.number), None)?;
-            ("undrained", "may lead partitions again")
-        }
+        _ if known.drained => ("undrained", "may lead partitions again; the same cause will not drain it for an hour"),
+        Some(_) => ("undrained", "may lead partitions again"),
         None => ("not drained", "is not drained"),
     };
     print(flags.json, &json!({"broker": broker, "result": result}), || format!("broker {broker} {text}"))

@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_listener_that_was_never_reached_is_lost_only_with_a_verdict() {
-        let verdict = Degradation { broker: PEER, symptom: Symptom::ListenerLost, is_over: false, is_drained: true };
+        let verdict = Degradation::new(PEER, Symptom::ListenerLost, true);
         let mut failures = BTreeMap::new();
         assert!(tally(&mut failures, probe(false), |_| true, &[]).is_empty());
         assert_eq!(tally(&mut failures, probe(false), |_| true, &[verdict]), [(PEER, false)]);

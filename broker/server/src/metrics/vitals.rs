@@ -14,7 +14,7 @@ super::rows! {
     DELETIONS_HELD = "millrace_deletions_held", Gauge, Count, "",
         "1 while this broker holds deletions by age back, because its clock is unconfirmed.";
     FLUSH = "millrace_disk_flush_seconds", Gauge, Seconds, "",
-        "The shortest flush of the write-ahead log in the last second. A flush that is under way counts with its age.";
+        "The shortest flush of the write-ahead log in the last 4 s. A flush that is under way counts with its age.";
     ROUND_TRIP = "millrace_peer_round_trip_seconds", Gauge, Seconds, "broker",
         "The last known round trip to another broker.";
 }

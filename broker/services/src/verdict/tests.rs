@@ -19,8 +19,7 @@ use crate::explain::Health;
 use crate::tests::fake::Fake;
 
 const THIRD: BrokerId = BrokerId(3);
-const SLOW: Degradation =
-    Degradation { broker: THIRD, symptom: Symptom::SlowDisk(500, 2), is_over: false, is_drained: true };
+const SLOW: Degradation = Degradation::new(THIRD, Symptom::SlowDisk(500, 2), true);
 
 impl Survey {
     /// Returns the survey of a cluster whose last election is long ago.
@@ -66,11 +65,11 @@ fn a_degraded_broker_is_named_first_even_without_its_report() {
 }
 
 #[test]
-fn a_past_symptom_is_only_a_note_and_held_deletions_are_not() {
+fn a_past_symptom_and_held_deletions_are_only_notes() {
     let mut reports = reports(3);
     reports.entry(THIRD).or_default().clock_hold = Some("its clock has jumped".to_owned());
     let survey = Survey::of(&cluster(&[3, 2, 1]), reports, vec![Degradation { is_over: true, ..SLOW }], true);
-    assert_eq!(causes(&survey), json!([["deletions-held", "degraded", 3], ["broker-degraded", "healthy", 3]]));
+    assert_eq!(causes(&survey), json!([["broker-degraded", "healthy", 3], ["deletions-held", "healthy", 3]]));
     assert_eq!(survey.health("t"), Health::Healthy);
 }
 

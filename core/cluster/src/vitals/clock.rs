@@ -33,9 +33,13 @@
 //! - Two clocks differ, and neither was confirmed: The earlier one. The broker writes timestamps by the later one, and
 //!   accepts a record's timestamp if it is valid by either.
 //! - The clock of a single broker has jumped ahead: the time without the jump, for the length of the jump or an hour,
-//!   whichever is shorter.
+//!   whichever is shorter. The part of a jump that the machine has provably slept counts at once.
+//!
+//! When all clocks jump together, as after a sleep, each broker sees its own jump first. So it also accepts timestamps
+//! that are valid by its own clock, until its peers still contradict that clock 10 s after the jump.
 
 use std::fmt;
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
@@ -52,6 +56,8 @@ pub(super) const MAX_SKEW: u64 = 30_000;
 const MAX_HOLD: Duration = Duration::from_secs(3_600);
 /// Each start waits for another clock. That is worth a report only after this time.
 const USUAL_WAIT: Duration = Duration::from_secs(10);
+/// So long after a jump of this machine's clock, all readings of the other clocks are newer than the jump.
+const REFUTATION: Duration = Duration::from_secs(10);
 
 /// The reason why a broker deletes less than its clock asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +97,7 @@ pub struct ClusterClock {
     /// A reading with this origin needs no correction, and so no lock.
     plain: AtomicI64,
     state: Mutex<State>,
+    time_asleep: OnceLock<fn() -> Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -103,6 +110,14 @@ struct State {
     jump: Option<(i64, Instant)>,
     first_reading: Option<Instant>,
     hold: Option<ClockHold>,
+    /// The origin of this machine's clock, and the first comparison that has found it.
+    compared: Option<(i64, Instant)>,
+    /// That origin, once it has been compared for [`REFUTATION`].
+    settled: Option<i64>,
+    /// The milliseconds of sleep that `confirmed` includes.
+    slept: i64,
+    /// The first reading after the last sleep.
+    woke_at: Instant,
 }
 
 impl ClusterClock {
@@ -118,6 +133,11 @@ impl ClusterClock {
         }
     }
 
+    /// Takes the host's function for the total time in which the machine has slept and the monotonic clock has not run.
+    pub fn prove_sleep_by(&self, time_asleep: fn() -> Duration) {
+        self.time_asleep.get_or_init(|| time_asleep);
+    }
+
     /// Replaces the machine's wall clock in `raw` by the cluster's time.
     #[must_use]
     pub fn correct(&self, raw: Now) -> Now {
@@ -128,6 +148,17 @@ impl ClusterClock {
     #[must_use]
     pub fn doubt(&self, raw: Now) -> i64 {
         self.read(raw).1
+    }
+
+    /// The milliseconds by which the machine's time `raw` is ahead of the `corrected` one, while it may yet prove right.
+    #[must_use]
+    #[mutation(RefuseAfterSleep => 0)]
+    pub fn unrefuted_lead(&self, raw: Now, corrected: Now) -> i64 {
+        let is_open = || {
+            let (own, state) = (origin(raw.instant, raw.wall), self.state.lock());
+            state.confirmed.is_some() && state.settled.is_none_or(|settled| own.abs_diff(settled) > TOLERANCE)
+        };
+        if raw.wall != corrected.wall && is_open() { raw.wall.saturating_sub(corrected.wall) } else { 0 }
     }
 
     /// The reason for the doubt at the last reading, if an operator should know it.
@@ -151,6 +182,7 @@ impl ClusterClock {
             return (raw, 0);
         }
         let mut state = self.state.lock();
+        state.note_sleep(raw.instant, self.time_asleep.get().map_or(Duration::ZERO, |read| read()));
         let (doubt, hold) = if state.is_alone { state.doubt_alone(raw.instant, own) } else { state.doubt(raw, own) };
         match (std::mem::replace(&mut state.hold, hold), hold) {
             (None, Some(hold)) => tracing::warn!("this broker holds deletions back: {hold}"),
@@ -184,6 +216,9 @@ impl ClusterClock {
             },
             _ => {}
         }
+        state.compared.take_if(|(before, _)| own.abs_diff(*before) > TOLERANCE);
+        let (_, since) = *state.compared.get_or_insert((own, raw.instant));
+        state.settled = (since.after(REFUTATION) <= raw.instant).then_some(own);
         clocks.sort_unstable();
         state.confirmed = clocks.get((clocks.len() - 1) / 2).copied();
         self.plain.store(i64::MIN, Relaxed);
@@ -191,6 +226,19 @@ impl ClusterClock {
 }
 
 impl State {
+    /// Advances the time of a single broker by a sleep. A cluster follows the majority of its clocks instead.
+    #[mutation(DoubtSleep)]
+    fn note_sleep(&mut self, now: Instant, total: Duration) {
+        let total = i64::try_from(total.as_millis()).unwrap_or(self.slept);
+        let slept = total - std::mem::replace(&mut self.slept, total);
+        if self.is_alone {
+            self.confirmed = self.confirmed.map(|confirmed| confirmed.saturating_add(slept));
+            if slept.unsigned_abs() > TOLERANCE {
+                self.woke_at = now;
+            }
+        }
+    }
+
     fn doubt(&mut self, raw: Now, own: i64) -> (i64, Option<ClockHold>) {
         let is_long = raw.instant.since(*self.first_reading.get_or_insert(raw.instant)) > USUAL_WAIT;
         match (self.confirmed, self.rival.map(|rival| own.saturating_sub(rival).saturating_abs())) {
@@ -201,6 +249,10 @@ impl State {
     }
 
     fn doubt_alone(&mut self, now: Instant, own: i64) -> (i64, Option<ClockHold>) {
+        // A thread that has read the clock before a sleep must not be taken for a jump back.
+        if now < self.woke_at && self.hold.is_none() {
+            return (0, None);
+        }
         let ahead = own.saturating_sub(self.confirmed.unwrap_or(own)).max(0);
         self.jump.take_if(|(to, _)| own.abs_diff(*to) > TOLERANCE);
         let (by, (_, since)) = (Duration::from_millis(ahead.unsigned_abs()), *self.jump.get_or_insert((own, now)));

@@ -1,5 +1,8 @@
 //! Turns this broker's symptoms over time into its verdict (rules V5, V7).
 //!
+//! A symptom leads to a verdict after 2 s. A cut link and a wrong clock take 6 s: a blip can end a session, and the
+//! clocks of machines that wake together differ for a moment. The figures of disks and links have lasted already.
+//!
 //! A symptom counts as ended after 3 s without it, or after 30 s if it has come back during the same verdict.
 //!
 //! With `broker.degraded.drain.enable=false`, no broker is drained. Brokers then still reach verdicts and adapt their
@@ -11,12 +14,15 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
 
+use super::samples::millis;
 use super::symptoms::Comparison;
 use super::verdict::{Degradation, Symptom};
 
-/// A sample with a symptom raises the score by one, and any other lowers it. The verdict begins at this score.
-const DEGRADED_SCORE: u32 = 8;
-const MAX_SCORE: u32 = 12;
+/// A sample with a symptom raises the score by its weight, and any other lowers it by the full weight.
+const FULL_WEIGHT: u32 = 3;
+/// The verdict begins at this score.
+const DEGRADED_SCORE: u32 = 8 * FULL_WEIGHT;
+const MAX_SCORE: u32 = 12 * FULL_WEIGHT;
 /// A symptom that has come back ends only after this long without it.
 const WAVERING: Duration = Duration::from_secs(30);
 /// A verdict outlasts its symptom by this time, and by four times as much after each relapse.
@@ -25,7 +31,9 @@ const MAX_RELAPSES: u32 = 3;
 /// A verdict within this time after the last one is a relapse.
 const MEMORY: Duration = Duration::from_secs(3_600);
 /// Links that turn slow so soon after another broker was drained for its links have got that broker's load.
-const LOAD_ARRIVES: Duration = Duration::from_secs(20);
+const LOAD_ARRIVES: Duration = Duration::from_secs(35);
+/// After an operator's `undrain`, the same cause does not drain the broker for this long.
+const UNDRAINED: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Default)]
 pub(super) struct Judge {
@@ -39,6 +47,8 @@ pub(super) struct Judge {
     remembered_until: Instant,
     /// Another broker that is drained for slow links, and until when the same symptom here counts as its load.
     relieved: Option<(BrokerId, Instant)>,
+    /// The cause of the drain that an operator has ended, and until when that holds.
+    undrained: Option<(&'static str, Instant)>,
 }
 
 impl Judge {
@@ -50,14 +60,32 @@ impl Judge {
             self.weigh(now, symptom, seen);
             self.compared_at = now;
         } else if self.compared_at.after(QUIET) <= now {
-            *self = Self::default();
+            *self = Self { undrained: self.undrained, ..Self::default() };
         }
+        let quiet_until = self.quiet_until();
         if let Some(own) = &mut self.verdict {
-            let is_drained = may_drain && is_first(own, others);
+            let seconds_to = |end: Instant| millis(end.since(now)).div_ceil(1_000);
+            let undrained = self.undrained.filter(|(cause, until)| *cause == own.symptom.cause() && now < *until);
+            own.undrained_seconds = undrained.map(|(_, until)| seconds_to(until));
+            own.quiet_seconds = Some(seconds_to(quiet_until));
+            let is_drained = may_drain && undrained.is_none() && is_first(own, others);
             if std::mem::replace(&mut own.is_drained, is_drained) != is_drained && is_drained {
                 tracing::warn!("this broker hands its leaderships over, because it is degraded");
             }
         }
+    }
+
+    /// Ends the drain with the next sample. A present symptom keeps its verdict.
+    #[mutation(DrainAgain => self.verdict = None)]
+    pub(super) fn undrain(&mut self, now: Instant) {
+        let Some(own) = self.verdict.filter(|own| own.is_drained) else { return };
+        tracing::info!(cause = own.symptom.cause(), "an operator has ended the drain of this broker");
+        self.undrained = Some((own.symptom.cause(), now.after(UNDRAINED)));
+        self.relapses = 0;
+    }
+
+    fn quiet_until(&self) -> Instant {
+        self.quiet_since.after(QUIET * 4_u32.pow(self.relapses))
     }
 
     /// Drops a symptom that has only moved here with the leaderships of the drained broker.
@@ -78,7 +106,10 @@ impl Judge {
     }
 
     fn weigh(&mut self, now: Instant, symptom: Option<Symptom>, seen: &Comparison<'_>) {
-        self.score = if symptom.is_some() { MAX_SCORE.min(self.score + 1) } else { self.score.saturating_sub(1) };
+        self.score = match symptom {
+            Some(symptom) => MAX_SCORE.min(self.score + weight(symptom)),
+            None => self.score.saturating_sub(FULL_WEIGHT),
+        };
         if let Some(symptom) = symptom.filter(|_| self.score >= DEGRADED_SCORE) {
             if self.verdict.is_none() {
                 self.relapses = if now < self.remembered_until { MAX_RELAPSES.min(self.relapses + 1) } else { 0 };
@@ -90,18 +121,23 @@ impl Judge {
             self.wavers_until = wavers.then(|| now.after(WAVERING));
             let is_drained = self.verdict.is_some_and(|own| own.is_drained);
             let symptom = self.verdict.map_or(symptom, |own| widened(own.symptom, symptom));
-            self.verdict = Some(Degradation { broker: seen.me, symptom, is_over: false, is_drained });
+            self.verdict = Some(Degradation::new(seen.me, symptom, is_drained));
         }
         let Some(own) = &mut self.verdict else { return };
         if !own.is_over || (own.symptom.cause() == "link" && seen.has_slow_link()) {
             self.quiet_since = now;
         }
         own.is_over |= self.score == 0 && self.wavers_until <= Some(now);
-        if now.since(self.quiet_since) >= QUIET * 4_u32.pow(self.relapses) {
+        if self.quiet_until() <= now {
             tracing::info!("this broker is no longer degraded");
             (self.verdict, self.remembered_until) = (None, now.after(MEMORY));
         }
     }
+}
+
+#[mutation(JudgeShortCut => FULL_WEIGHT)]
+fn weight(symptom: Symptom) -> u32 {
+    if matches!(symptom, Symptom::CutLink(_) | Symptom::Clock(_)) { 1 } else { FULL_WEIGHT }
 }
 
 /// Narrow links are slow in turn, since each one recovers as soon as its leaders stop waiting for it.
@@ -115,5 +151,5 @@ fn widened(earlier: Symptom, symptom: Symptom) -> Symptom {
 
 #[mutation(DrainAll => true)]
 fn is_first(own: &Degradation, others: &[Degradation]) -> bool {
-    others.iter().all(|other| other.rank() < own.rank())
+    others.iter().all(|other| other.undrained_seconds.is_some() || other.rank() < own.rank())
 }

@@ -8,6 +8,8 @@
 //!   are down, since it then has no second link to compare with.
 //! - Other links are about as slow: the round trip is at most 1.5 times the distance to the nearest other peer, or 1.5
 //!   times the shortest distance that the peers report.
+//!
+//! A lost session continues the peak of the late pings before it, so a stall counts once with any session timeout.
 
 use std::time::Duration;
 
@@ -17,9 +19,9 @@ use millrace_types::{BrokerId, Instant};
 
 use super::clock::PeerClock;
 use super::message::{Message, Report};
-use super::samples::{Samples, millis};
+use super::samples::{LONG, Peaks, SLOW, Samples, millis};
 
-/// A ping counts as lost at this delay in milliseconds. A lost session is a peak of the same height.
+/// A ping counts as lost at this delay in milliseconds.
 const LOST: u32 = 1_000;
 /// The distance in milliseconds that is assumed until a ping is answered.
 const FARTHEST: u32 = 300;
@@ -28,6 +30,8 @@ const NEW_ROUTE: Duration = Duration::from_secs(20);
 /// More than fits into an Ethernet frame.
 const LARGE_PING: usize = 2_000;
 const LARGE_PING_INTERVAL: Duration = Duration::from_secs(5);
+/// A session that is lost so soon after this process stood still has ended for that reason.
+const WAKING: Duration = Duration::from_secs(1);
 /// A report or a reading of the peer's clock counts for this long.
 const LIFETIME: Duration = Duration::from_secs(5);
 
@@ -54,7 +58,12 @@ pub(super) struct Link {
     pub(super) lost_at: Option<Instant>,
     /// Whether the last session has ended otherwise than by silence, as it does when the process dies.
     pub(super) was_closed: bool,
-    pub(super) delays: Samples,
+    delays: Samples,
+    peaks: Peaks,
+    /// The delay at the loss of the session, unless this process has caused that loss.
+    outage: Option<u32>,
+    /// The end of this process's last standstill.
+    woke_at: Option<Instant>,
     round_trips: Samples,
     pub(super) distance: Option<u32>,
     /// The times of the pings that are neither answered nor lost, oldest first.
@@ -77,6 +86,9 @@ impl Link {
             lost_at: None,
             was_closed: false,
             delays: Samples::default(),
+            peaks: Peaks::default(),
+            outage: None,
+            woke_at: None,
             round_trips: Samples::default(),
             distance: None,
             pending: Vec::new(),
@@ -93,13 +105,29 @@ impl Link {
         self.session.is_some()
     }
 
-    pub(super) fn sample(&mut self, now: Instant) {
+    /// The delay that the link has steadily or repeatedly.
+    pub(super) fn figure(&self) -> u32 {
+        self.delays.steady().max(self.peaks.repeated())
+    }
+
+    /// Discards the pings that were under way while this process stood still.
+    pub(super) fn woke(&mut self, now: Instant) {
+        self.woke_at = Some(now);
+        self.pending.clear();
+    }
+
+    /// While this broker `moves_large_record`, pings wait behind that record, and their peak is no fault.
+    pub(super) fn sample(&mut self, now: Instant, moves_large_record: bool) {
         let usual = 2 * self.distance.unwrap_or(FARTHEST);
         let age = |sent: &Instant| millis(now.since(*sent));
         let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
         self.round_trips.add(round_trip);
-        self.delays.add(round_trip.saturating_sub(usual));
-        if self.pending.extract_if(.., |sent| age(sent) >= usual + LOST).count() > 0 {
+        let delay = round_trip.saturating_sub(usual);
+        self.delays.add(delay);
+        let outage = self.outage.zip(self.lost_at).map_or(0, |(before, at)| before + age(&at));
+        self.peaks.add(now, delay.max(outage), moves_large_record);
+        self.pending.retain(|sent| age(sent) < usual + LOST);
+        if delay > SLOW {
             self.suspect_until = now.after(LARGE_PING_INTERVAL);
         }
     }
@@ -109,7 +137,9 @@ impl Link {
         self.lost_at = session.is_none().then(|| self.lost_at.unwrap_or(now));
         self.was_closed &= session.is_none();
         if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
-            self.delays.add_peak(LOST);
+            let is_own_fault = self.woke_at.is_some_and(|at| now < at.after(WAKING));
+            self.outage = (!is_own_fault).then(|| self.delays.worst().max(LONG));
+            self.peaks.add(now, self.outage.unwrap_or(0), false);
             self.pending.clear();
         }
     }
@@ -117,11 +147,11 @@ impl Link {
     /// Accepts a delay that all links share. Otherwise the brokers that restart would measure none, and blame the rest.
     /// `nearest` is the shortest distance of the other links, which may have accepted the delay earlier.
     pub(super) fn follow_route(&mut self, now: Instant, may_be_fault: bool, nearest: u32) {
-        let is_shared = self.round_trips.best() <= nearest + nearest / 2;
-        if (may_be_fault && !is_shared) || self.delays.best() == 0 {
+        let is_shared = self.round_trips.best(1) <= nearest + nearest / 2;
+        if (may_be_fault && !is_shared) || self.delays.best(1) == 0 {
             self.delayed_since = now;
         } else if is_shared || self.delayed_since.after(NEW_ROUTE) <= now {
-            self.distance = Some(self.round_trips.best().min(LOST));
+            self.distance = Some(self.round_trips.best(1).min(LOST));
         }
     }
 
@@ -137,7 +167,9 @@ impl Link {
     pub(super) fn answered(&mut self, now: Instant, sent: Instant, clock: Option<PeerClock>) {
         let round_trip = millis(now.since(sent));
         self.pending.retain(|one| *one != sent);
-        self.longest = self.longest.max(round_trip);
+        if self.woke_at <= Some(sent) {
+            self.longest = self.longest.max(round_trip);
+        }
         self.distance = Some(self.distance.unwrap_or(LOST).min(round_trip));
         self.clock = clock.map(|clock| (now, clock)).or(self.clock);
     }
@@ -156,7 +188,7 @@ impl Link {
 
     pub(super) fn speed(&self, now: Instant) -> BrokerSpeed {
         let distance = self.distance.unwrap_or(0);
-        let times = [distance, self.round_trips.best().max(distance), self.report(now).map_or(0, |it| it.flush)];
+        let times = [distance, self.round_trips.best(1).max(distance), self.report(now).map_or(0, |it| it.flush)];
         let [distance, round_trip, flush] = times.map(|time| Duration::from_millis(time.into()));
         BrokerSpeed { distance, round_trip, flush }
     }

@@ -60,7 +60,15 @@ impl Format for VitalsFormat {
 
 kinds!(VitalsFormat, Message { 1 => Report(report), 2 => Ping(sent), 3 => Pong { sent, wall, confirmed } });
 fields!(VitalsFormat, Report { flush, disk, refusing, links, listeners, verdicts, epoch, nearest, is_hidden });
-fields!(VitalsFormat, Degradation { broker, symptom, is_over, is_drained });
+layout!(
+    VitalsFormat,
+    Degradation,
+    |it, out| out.put(&it.broker).put(&it.symptom).put(&it.is_over).put(&it.is_drained),
+    |from, name| {
+        let (broker, symptom, is_over) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        Ok(Self { is_over, ..Self::new(broker, symptom, from.get(name)?) })
+    }
+);
 layout!(
     VitalsFormat,
     Symptom,
@@ -92,12 +100,28 @@ impl Message {
     pub(super) fn encode(&self, min_len: usize) -> Bytes {
         let mut out = BytesMut::new();
         Writer::<VitalsFormat>(&mut out).put(self);
+        // The times of the verdicts come last, where release 0.1.4 takes them for padding.
+        if let Self::Report(report) = self {
+            for verdict in &report.verdicts {
+                Writer::<VitalsFormat>(&mut out).put(&verdict.quiet_seconds).put(&verdict.undrained_seconds);
+            }
+        }
         out.resize(out.len().max(min_len), 0);
         out.freeze()
     }
 
     /// Further bytes are padding, or are left to later releases.
     pub(super) fn decode(body: &Bytes) -> Result<Self, FieldError> {
-        Reader::<VitalsFormat>::sharing(body).get("vitals")
+        let mut from = Reader::<VitalsFormat>::sharing(body);
+        let mut message = from.get("vitals")?;
+        if let Self::Report(report) = &mut message
+            && !from.rest().is_empty()
+        {
+            for verdict in &mut report.verdicts {
+                verdict.quiet_seconds = from.get("quiet_seconds")?;
+                verdict.undrained_seconds = from.get("undrained_seconds")?;
+            }
+        }
+        Ok(message)
     }
 }

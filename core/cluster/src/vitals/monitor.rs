@@ -3,16 +3,18 @@
 //! - A sample of the disk is the time that the last flush of the WAL heartbeat took (N10).
 //! - A sample of a link is the round trip of a *ping*. Pings use the connections that carry records, so a ping waits
 //!   behind records, and is lost when they are.
-//! - Every 20th ping has 2,000 bytes, and so have all pings for 5 s after a lost one. That reveals a path which drops
-//!   large packets.
+//! - Every 20th ping has 2,000 bytes, and so have all pings for 5 s after a late one. That reveals a path which drops
+//!   large packets, and shows other losses sooner.
 //! - If a flush or ping is still under way, the time that it has taken so far counts as a sample. So a hang shows
 //!   before it ends.
+//! - If this process stands still, its flush and pings only seem slow. It discards them, and its peers measure the stall.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_raft::{BrokerSpeed, Conditions, ReplicaInstance};
 use millrace_types::{BrokerId, Instant, Now};
 
@@ -21,8 +23,8 @@ use super::judge::Judge;
 use super::link::{Link, PeerSession};
 use super::message::{BROKEN, Message, Report};
 use super::published::{Handicap, Latest, Vitals};
-use super::samples::{INTERVAL, Samples, millis};
-use super::symptoms::{Comparison, FACTOR, SLOW};
+use super::samples::{INTERVAL, Peaks, SLOW, Samples, millis};
+use super::symptoms::{Comparison, FACTOR};
 use super::verdict::{Degradation, Symptom};
 
 /// A broker is cut off after this long without a majority, or without a peer that others reach.
@@ -34,6 +36,10 @@ const MIN_TIME: Duration = Duration::from_millis(10);
 const MAX_TIME: Duration = Duration::from_secs(30);
 /// Timers that have followed a time above this must be shortened when that time falls.
 const LONG_TIME: Duration = Duration::from_secs(1);
+/// The process has stood still if it takes no step for this long: the time between two ticks, and a slow time.
+const STANDSTILL: Duration = Duration::from_millis(350);
+/// A message of so many bytes can hold a sound link up. It excuses the peaks that are under way within the next second.
+const LARGE_MESSAGE: usize = 4 << 20;
 
 /// The state of this broker at a tick.
 #[derive(Debug, Clone, Copy)]
@@ -70,7 +76,11 @@ pub(crate) struct Monitor {
     next_tick: Instant,
     /// An earlier tick only reports a change of the sessions, since the windows of V1 and V5 count samples.
     next_sample: Instant,
+    stepped_at: Instant,
+    /// Until when late pings may be due to a large message.
+    loaded_until: Instant,
     flushes: Samples,
+    flush_peaks: Peaks,
     flush_began: Option<Instant>,
     /// The time of the last flush, or `None` if it has failed.
     last_flush: Option<Duration>,
@@ -92,7 +102,10 @@ impl Monitor {
             ticks: 0,
             next_tick: Instant::ZERO,
             next_sample: Instant::ZERO,
+            stepped_at: Instant::ZERO,
+            loaded_until: Instant::ZERO,
             flushes: Samples::default(),
+            flush_peaks: Peaks::default(),
             flush_began: None,
             last_flush: Some(Duration::ZERO),
             links: BTreeMap::new(),
@@ -123,11 +136,31 @@ impl Monitor {
         self.next_tick = now;
     }
 
-    pub(crate) const fn flush_begins(&mut self, now: Instant) {
+    /// Notes that a message of `bytes` is queued for a peer, or has arrived from one.
+    #[mutation(BlameLargeRecord)]
+    pub(crate) fn carried(&mut self, now: Instant, bytes: usize) {
+        if bytes >= LARGE_MESSAGE {
+            self.loaded_until = now.after(Duration::from_secs(1));
+        }
+    }
+
+    /// Takes the time since the last step out of the measurements, if the process has stood still in it.
+    #[mutation(MeasureOwnStall)]
+    fn note_step(&mut self, now: Instant) {
+        let pause = now.since(std::mem::replace(&mut self.stepped_at, now));
+        if pause > STANDSTILL {
+            self.flush_began = self.flush_began.map(|at| at.after(pause));
+            self.links.values_mut().for_each(|link| link.woke(now));
+        }
+    }
+
+    pub(crate) fn flush_begins(&mut self, now: Instant) {
+        self.note_step(now);
         self.flush_began = Some(now);
     }
 
     pub(crate) fn flush_ended(&mut self, now: Instant, is_durable: bool) {
+        self.note_step(now);
         self.last_flush = self.flush_began.take().filter(|_| is_durable).map(|began| now.since(began));
     }
 
@@ -145,6 +178,7 @@ impl Monitor {
     /// Takes a message, and returns the answer for the control connection. `raw` is the machine's time.
     pub(crate) fn receive(&mut self, raw: Now, from: ReplicaInstance, body: &Bytes) -> Option<Bytes> {
         let now = raw.instant;
+        self.note_step(now);
         match Message::decode(body) {
             Ok(Message::Report(report)) => {
                 let is_awaited = |(id, link): (&BrokerId, &Link)| {
@@ -180,6 +214,10 @@ impl Monitor {
     /// Samples, judges and publishes.
     pub(crate) fn tick(&mut self, raw: Now, peers: &[PeerSession], state: OwnState) -> Outgoing {
         let now = raw.instant;
+        self.note_step(now);
+        if self.vitals.take_undrain() {
+            self.judge.undrain(now);
+        }
         let is_sampled = self.next_sample <= now;
         if is_sampled {
             self.next_sample = now.after(INTERVAL);
@@ -197,13 +235,15 @@ impl Monitor {
         self.note_deaths(now, peers);
 
         let (mut degraded, first_hand) = self.verdicts_of_others(now);
+        let undrained = degraded.iter().chain(&self.judge.verdict).find(|one| one.undrained_seconds.is_some());
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let seen = Comparison {
             me: self.me,
             own: &own,
+            flush: self.disk_figure(),
             reports: up.filter_map(|(id, link)| Some((*id, link.report(now)?))).collect(),
             peers: peers.iter().filter(|peer| peer.is_registered).map(|peer| peer.broker).collect(),
-            drained: self.conditions.drained,
+            drained: self.conditions.drained.or(undrained.map(|one| one.broker)),
             new_to: peers.iter().filter(|it| it.count == 0 && state.leads_nothing).map(|it| it.broker).collect(),
             newcomers: self.down_at.keys().copied().collect(),
             skew: self.clock.confirmed(now).map_or(0, |wall| raw.wall.saturating_sub(wall)),
@@ -253,8 +293,14 @@ impl Monitor {
     }
 
     fn sample(&mut self, now: Instant) {
-        self.flushes.add(millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default()));
-        self.links.values_mut().for_each(|link| link.sample(now));
+        let flush = millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default());
+        self.flushes.add(flush);
+        self.flush_peaks.add(now, flush, now < self.loaded_until);
+        self.links.values_mut().for_each(|link| link.sample(now, now < self.loaded_until));
+    }
+
+    fn disk_figure(&self) -> u32 {
+        self.flushes.steady().max(self.flush_peaks.repeated())
     }
 
     /// Returns this broker's report, without verdicts.
@@ -268,14 +314,14 @@ impl Monitor {
             };
             let figure = link.map_or(0, |link| {
                 link.set_session(now, peer.process.map(|_| peer.count));
-                link.delays.figure()
+                link.figure()
             });
             let figure = peer.process.map_or(BROKEN, |_| figure);
             links.extend((figure > SLOW / FACTOR).then_some((peer.broker, figure)));
         }
         Report {
             flush: self.flushes.worst(),
-            disk: self.last_flush.map_or(BROKEN, |_| self.flushes.figure()),
+            disk: self.last_flush.map_or(BROKEN, |_| self.disk_figure().max(self.flushes.best(1))),
             refusing: millis(self.vitals.refusing(now)),
             links,
             listeners: self.vitals.listeners.lock().clone(),
@@ -376,7 +422,7 @@ impl Monitor {
             is_cut_off,
             handicap,
             hidden,
-            flush_time: Duration::from_millis(self.flushes.best().into()),
+            flush_time: Duration::from_millis(self.flushes.best(4).into()),
             round_trips,
         };
         let before = std::mem::replace(&mut *self.vitals.latest.write(), latest);

@@ -1,7 +1,7 @@
 //! The results of the monitor, and the host's reports to it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use millrace_raft::Conditions;
@@ -34,6 +34,8 @@ pub struct Vitals {
     pub(super) listeners: Mutex<Vec<(BrokerId, bool)>>,
     /// The first and the last refusal of a client since one was accepted.
     refusals: Mutex<Option<(Instant, Instant)>>,
+    /// Whether an operator has asked to end this broker's drain since the last tick.
+    wants_undrain: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +59,15 @@ impl Vitals {
     #[must_use]
     pub fn drained(&self) -> Option<BrokerId> {
         self.conditions.read().drained
+    }
+
+    /// Ends this broker's automatic drain with the next sample (rule V7).
+    pub fn undrain(&self) {
+        self.wants_undrain.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_undrain(&self) -> bool {
+        self.wants_undrain.swap(false, Ordering::Relaxed)
     }
 
     /// Whether `broker` is drained, and its disk or links are at fault now.
@@ -106,7 +117,7 @@ impl Vitals {
         self.latest.write().handicap = handicap;
     }
 
-    /// The shortest flush of this broker's write-ahead log in the last second.
+    /// The shortest flush of this broker's write-ahead log in the last 4 s.
     #[must_use]
     pub fn flush_time(&self) -> Duration {
         self.latest.read().flush_time

@@ -1,53 +1,93 @@
 //! Turns the samples of a disk or a link into one figure (rule V1). All times are milliseconds.
 //!
-//! A broker condenses the samples of its disk, and the delays of each link, into one time, which it compares with those
-//! of its peers (V5). A *peak* is a sample of more than three times the lowest samples before and after it. The
-//! condensed time is the greatest of three values:
+//! The figure shows only lasting faults (V5). It is the greater of two values:
 //!
-//! - the lowest sample of the last second, which shows a steady fault;
-//! - the fifth highest peak of the last 30 s, which shows repeated packet losses and pauses. A lost session counts as a
-//!   peak of one second;
-//! - the third highest peak of the last 30 s minus 400 ms, which shows rarer and longer stalls.
+//! - The time that the samples have reached in 6 of the last 8 s, and still reach. That shows a steady fault. A blip of
+//!   2 s can delay TCP for 3 s, so even two of them in a row do not count.
+//! - The seventh highest *peak* of the last 30 s, which shows repeated packet losses and pauses. A peak is a sample of
+//!   more than three times the lowest samples before and after it.
+//!
+//! One event makes one peak. A long peak includes those that end within 1.5 s after it, while the brokers reconnect and
+//! catch up.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use millrace_mutation::mutation;
+use millrace_types::Instant;
+
 /// The time between two samples.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);
-/// A peak counts for so many samples.
-const WINDOW: u64 = 120;
+const PER_SECOND: usize = 4;
+/// A time is bad only if it is above this.
+pub(super) const SLOW: u32 = 100;
+/// A steady fault shows in [`STEADY`] of the last [`KEPT`] samples.
+const STEADY: usize = 6 * PER_SECOND;
+const KEPT: usize = 8 * PER_SECOND;
+/// A peak counts for this long.
+const WINDOW: Duration = Duration::from_secs(30);
 /// The first samples show the work of a start, and give no peaks.
 const WARM_UP: u64 = 12;
-/// Fewer peaks than these are chance.
-const PEAKS: usize = 5;
-/// Fewer suffice for the part of a peak above this height.
-const HIGH: u32 = 400;
-const HIGH_PEAKS: usize = 3;
+/// Fewer peaks than these are the noise of an ordinary day.
+const PEAKS: usize = 7;
+/// A peak of this height is long, and includes those that end within [`AFTERMATH`].
+pub(super) const LONG: u32 = 400;
+const AFTERMATH: Duration = Duration::from_millis(1_500);
 /// A peak is this many times the lowest samples on both of its sides.
 const PROMINENCE: u32 = 3;
 
-/// The recent samples of one time.
+/// The recent samples of one time, the latest first.
 #[derive(Debug, Default)]
-pub(super) struct Samples {
-    count: u64,
-    latest: [u32; 4],
-    /// The highest sample of the present peak, or the lowest since the last one.
-    extreme: u32,
-    is_rising: bool,
-    /// The heights of the peaks, each with the number of the sample that has ended it.
-    peaks: VecDeque<(u64, u32)>,
-}
+pub(super) struct Samples([u32; KEPT]);
 
 impl Samples {
     pub(super) fn add(&mut self, sample: u32) {
+        self.0.rotate_right(1);
+        self.0[0] = sample;
+    }
+
+    /// The best sample of the last `seconds`.
+    pub(super) fn best(&self, seconds: usize) -> u32 {
+        self.0.into_iter().take(seconds * PER_SECOND).min().unwrap_or(0)
+    }
+
+    /// The worst sample of the last second.
+    pub(super) fn worst(&self) -> u32 {
+        self.0.into_iter().take(PER_SECOND).max().unwrap_or(0)
+    }
+
+    /// The time that is reached steadily.
+    #[mutation(JudgeOneStall => self.best(1))]
+    pub(super) fn steady(&self) -> u32 {
+        let lasting = nth_highest(self.0, STEADY).min(self.worst());
+        // The time of a hang keeps growing, so the older samples understate it.
+        if lasting > SLOW { lasting.max(self.best(1)) } else { lasting }
+    }
+}
+
+/// The recent peaks of one time.
+#[derive(Debug, Default)]
+pub(super) struct Peaks {
+    count: u64,
+    /// The highest sample of the present peak, or the lowest since the last one.
+    extreme: u32,
+    is_rising: bool,
+    /// Whether the present peak has a harmless cause.
+    is_excused: bool,
+    /// The end and the height of each peak.
+    ended: VecDeque<(Instant, u32)>,
+}
+
+impl Peaks {
+    /// A peak does not count if one of its samples `is_excused`.
+    pub(super) fn add(&mut self, now: Instant, sample: u32, is_excused: bool) {
         self.count += 1;
-        self.latest.rotate_right(1);
-        self.latest[0] = sample;
-        self.peaks.retain(|(at, _)| at + WINDOW > self.count);
+        self.ended.retain(|(at, _)| now < at.after(WINDOW));
+        self.is_excused = is_excused || (self.is_excused && self.is_rising);
         let (low, high) = if self.is_rising { (sample, self.extreme) } else { (self.extreme, sample) };
         if high > low.saturating_mul(PROMINENCE) {
-            if self.is_rising {
-                self.add_peak(high);
+            if self.is_rising && !self.is_excused && self.count > WARM_UP {
+                self.end(now, high);
             }
             (self.is_rising, self.extreme) = (!self.is_rising, sample);
         } else if low > high {
@@ -55,29 +95,23 @@ impl Samples {
         }
     }
 
-    pub(super) fn add_peak(&mut self, height: u32) {
-        if self.count > WARM_UP {
-            self.peaks.push_back((self.count, height));
+    #[mutation(CountAftermath => self.ended.push_back((now, height)))]
+    fn end(&mut self, now: Instant, height: u32) {
+        match self.ended.back_mut() {
+            Some((at, last)) if *last >= LONG && now < at.after(AFTERMATH) => *last = height.max(*last),
+            _ => self.ended.push_back((now, height)),
         }
     }
 
-    /// The best sample of the last second.
-    pub(super) fn best(&self) -> u32 {
-        self.latest.into_iter().min().unwrap_or(0)
+    /// The time that is reached repeatedly.
+    pub(super) fn repeated(&self) -> u32 {
+        nth_highest(self.ended.iter().map(|(_, height)| *height).collect::<Vec<_>>(), PEAKS)
     }
+}
 
-    /// The worst sample of the last second.
-    pub(super) fn worst(&self) -> u32 {
-        self.latest.into_iter().max().unwrap_or(0)
-    }
-
-    /// The time that is reached either steadily or repeatedly.
-    pub(super) fn figure(&self) -> u32 {
-        let mut heights: Vec<u32> = self.peaks.iter().map(|(_, height)| *height).collect();
-        heights.sort_unstable();
-        let highest = |nth: usize| heights.iter().copied().nth_back(nth - 1).unwrap_or(0);
-        self.best().max(highest(PEAKS)).max(highest(HIGH_PEAKS).saturating_sub(HIGH))
-    }
+fn nth_highest(mut times: impl AsMut<[u32]>, nth: usize) -> u32 {
+    times.as_mut().sort_unstable();
+    times.as_mut().iter().copied().nth_back(nth - 1).unwrap_or(0)
 }
 
 /// Converts a time, which stays below the values that reports use as marks.

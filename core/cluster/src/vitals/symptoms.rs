@@ -14,17 +14,17 @@
 //!
 //! Links can also be slow from load alone, if a leader sends more than any broker's links could carry. A drain then
 //! only moves the load, and the symptom, to the next broker. So a broker ignores its own slow links if they begin
-//! within 20 s after another broker was drained for slow links. That other broker stays the drained one.
+//! within 35 s after another broker was drained for slow links. That other broker stays the drained one.
 
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
 use super::clock::MAX_SKEW;
 use super::message::{BROKEN, Report};
+use super::samples::SLOW;
 use super::verdict::Symptom;
 
-/// A time in milliseconds is bad if it is above this, and above [`FACTOR`] times that of the peers.
-pub(super) const SLOW: u32 = 100;
+/// A time is bad if it is above [`SLOW`], and above so many times that of the peers.
 pub(super) const FACTOR: u32 = 5;
 /// For so many milliseconds a broker may refuse all new clients.
 const MAX_REFUSING: u32 = 3_000;
@@ -33,10 +33,13 @@ const MAX_REFUSING: u32 = 3_000;
 pub(super) struct Comparison<'a> {
     pub(super) me: BrokerId,
     pub(super) own: &'a Report,
+    /// The lasting figure of this broker's disk. Reports have a quicker one, so that a slow newcomer does not seem fast.
+    pub(super) flush: u32,
     /// The reports of the peers that have a session with this broker.
     pub(super) reports: Vec<(BrokerId, &'a Report)>,
     /// All other registered brokers.
     pub(super) peers: Vec<BrokerId>,
+    /// The broker that is drained, or would be without an operator's `undrain`.
     pub(super) drained: Option<BrokerId>,
     /// If this broker leads nothing: the peers that it has not reached since its start.
     pub(super) new_to: Vec<BrokerId>,
@@ -62,7 +65,8 @@ impl Comparison<'_> {
     fn disk(&self) -> Option<Symptom> {
         match (self.own.disk, self.usual(|report| report.disk)) {
             (BROKEN, _) => self.reports.iter().any(|(_, peer)| peer.disk != BROKEN).then_some(Symptom::FailedDisk),
-            (own, usual) => {
+            (_, usual) => {
+                let own = self.flush;
                 // Of two peers, the worse one is the median. If it is a little slow, it must not hide a very slow disk.
                 let best = self.reports.iter().map(|(_, peer)| peer.disk).min()?;
                 (is_bad(own, best) && own > usual.saturating_mul(3)).then_some(Symptom::SlowDisk(own, usual))

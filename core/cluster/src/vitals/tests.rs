@@ -1,5 +1,7 @@
 //! Tests the monitors of a few brokers, whose disks, links and clocks the test sets.
 
+mod noise;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,8 @@ struct Broker {
     flush_began: Option<u64>,
     skew: i64,
     epoch: u64,
+    /// The process stands still until this time.
+    stalled_until: u64,
     /// The peers with which it has had a session.
     met: BTreeSet<usize>,
 }
@@ -54,7 +58,8 @@ fn time(now: u64, skew: i64) -> Now {
 fn broker(at: usize, skew: i64) -> Broker {
     let (vitals, clock) = (Arc::<Vitals>::default(), Arc::<ClusterClock>::default());
     let monitor = Monitor::new(process(at).key.broker, Arc::clone(&vitals), Arc::clone(&clock), false);
-    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0, met: BTreeSet::new() }
+    let met = BTreeSet::new();
+    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0, stalled_until: 0, met }
 }
 
 impl Cluster {
@@ -71,7 +76,9 @@ impl Cluster {
 
     fn deliver(&mut self, from: usize, to: usize, body: &Bytes) {
         let broker = &mut self.brokers[to];
-        if let Some(answer) = broker.monitor.receive(time(self.now, broker.skew), process(from), body) {
+        if self.now < broker.stalled_until {
+            self.pings.entry(broker.stalled_until).or_default().push((from, to, body.clone()));
+        } else if let Some(answer) = broker.monitor.receive(time(self.now, broker.skew), process(from), body) {
             self.deliver(to, from, &answer);
         }
     }
@@ -116,9 +123,17 @@ impl Cluster {
     }
 
     fn run(&mut self, seconds: u64) {
-        for _ in 0..seconds * 20 {
+        self.run_millis(1_000 * seconds);
+    }
+
+    fn run_millis(&mut self, millis: u64) {
+        for _ in 0..millis / 50 {
             self.now += 50;
-            (0..self.brokers.len()).for_each(|at| self.step(at));
+            for at in 0..self.brokers.len() {
+                if self.brokers[at].stalled_until <= self.now {
+                    self.step(at);
+                }
+            }
             for (from, to, ping) in self.pings.remove(&self.now).unwrap_or_default() {
                 self.deliver(from, to, &ping);
             }
@@ -143,30 +158,32 @@ type Fault = fn(&mut Cluster);
 #[test]
 fn each_fault_is_blamed_on_its_broker_by_all() {
     let faults: [(&str, u64, Fault); 16] = [
-        ("SlowDisk(500, 0)", 4, |it| it.brokers[1].flush = Some(500)),
-        ("SlowDisk", 4, |it| it.brokers[1].flush = Some(NEVER)),
-        ("SlowDisk(500", 4, |it| (it.brokers[1].flush, it.brokers[2].flush) = (Some(500), Some(100))),
+        ("SlowDisk(500, 0)", 9, |it| it.brokers[1].flush = Some(500)),
+        ("SlowDisk", 9, |it| it.brokers[1].flush = Some(NEVER)),
+        ("SlowDisk(500", 9, |it| (it.brokers[1].flush, it.brokers[2].flush) = (Some(500), Some(100))),
         ("SlowDisk", 0, |it| {
-            for second in 0..24 {
-                it.brokers[1].flush = Some(if second % 8 == 0 { NEVER } else { 0 });
+            for second in 0..29 {
+                it.brokers[1].flush = Some(if second % 4 == 0 { NEVER } else { 0 });
                 it.run(1);
             }
         }),
         ("FailedDisk", 3, |it| it.brokers[1].flush = None),
-        ("Clock(-86400000)", 3, |it| it.brokers[1].skew = -DAY),
+        ("Clock(-86400000)", 7, |it| it.brokers[1].skew = -DAY),
         ("CutLink", 8, |it| it.network = |a, b, _, _| ((a, b) != (0, 1)).then_some(0)),
-        ("SlowLink(", 5, |it| it.network = |a, b, _, _| Some(if (a, b) == (0, 1) { 300 } else { 0 })),
-        ("SlowLinks(300)", 5, |it| it.network = |a, b, _, _| Some(if a == 1 || b == 1 { 300 } else { 0 })),
-        ("SlowLinks", 9, |it| it.network = |a, b, _, size| Some(NEVER * u64::from((a == 1 || b == 1) && size > 1_400))),
-        ("SlowLinks", 19, |it| {
+        ("SlowLink(", 9, |it| it.network = |a, b, _, _| Some(if (a, b) == (0, 1) { 300 } else { 0 })),
+        ("SlowLinks(300)", 9, |it| it.network = |a, b, _, _| Some(if a == 1 || b == 1 { 300 } else { 0 })),
+        ("SlowLinks", 14, |it| {
+            it.network = |a, b, _, size| Some(NEVER * u64::from((a == 1 || b == 1) && size > 1_400))
+        }),
+        ("SlowLinks", 24, |it| {
             it.network = |a, b, at, _| Some(200 * u64::from((a == 1 || b == 1) && at % 3_000 < 250))
         }),
-        ("SlowLinks", 29, |it| it.network = |a, b, at, _| (a != 1 && b != 1 || at % 5_000 > 800).then_some(0)),
+        ("SlowLinks", 31, |it| it.network = |a, b, at, _| (a != 1 && b != 1 || at % 4_000 > 800).then_some(0)),
         ("SlowLinks(300)", 40, |it| {
             it.network = |a, b, _, _| Some(if a == 1 || b == 1 { 300 } else { 0 });
             it.brokers[1] = broker(1, 0);
         }),
-        ("Clock", 3, |it| it.brokers[1] = broker(1, DAY)),
+        ("Clock", 7, |it| it.brokers[1] = broker(1, DAY)),
         ("ListenerLost", 3, |it| {
             it.brokers.iter().for_each(|one| one.vitals.set_listeners(vec![(BrokerId(1), false)]))
         }),
@@ -227,7 +244,7 @@ fn only_the_worst_broker_is_drained_and_only_if_the_key_allows_it() {
     let mut cluster = Cluster::sound(7);
     for (sick, flush, drained) in [(1, None, 1), (2, Some(500), 2), (3, Some(500), 2)] {
         cluster.brokers[sick].flush = flush;
-        cluster.run(6);
+        cluster.run(10);
         assert_eq!(cluster.drained(), [drained]);
     }
     cluster.may_drain = false;
@@ -244,6 +261,7 @@ fn a_drain_ends_after_a_quiet_time_that_grows() {
         cluster.run(10);
         cluster.brokers[1].flush = Some(0);
         cluster.run(quiet);
+        assert!(matches!(cluster.brokers[0].vitals.degraded()[0].quiet_seconds, Some(3..=5)));
         assert!(cluster.drained() == [1] && !cluster.brokers[0].vitals.is_slow(BrokerId(1)));
         cluster.run(5);
         assert!(cluster.drained().is_empty());
@@ -316,7 +334,7 @@ fn a_broker_has_a_handicap_if_others_can_change_the_metadata_much_better() {
     for (handicap, fault) in faults {
         let mut cluster = Cluster::sound(3);
         fault(&mut cluster);
-        cluster.run(6);
+        cluster.run(10);
         assert_eq!(cluster.brokers[0].vitals.handicap(), handicap);
         let hidden = matches!(handicap, Some(Handicap::Stuck | Handicap::Stale)).then_some(BrokerId(0));
         assert!(cluster.brokers.iter().all(|one| (one.vitals.hidden(), one.vitals.stuck()) == (hidden, hidden)));
@@ -337,7 +355,7 @@ fn a_lost_listener_stays_lost_while_one_peer_says_so() {
 fn a_load_that_fills_the_links_of_any_leader_moves_once() {
     let mut cluster = Cluster::sound(3);
     cluster.network = |a, _, _, _| Some(if a == 0 { 300 } else { 0 });
-    cluster.run(5);
+    cluster.run(9);
     cluster.network = |_, b, _, _| Some(if b == 2 { 300 } else { 0 });
     for _ in 0..200 {
         assert_eq!(cluster.drained(), [0]);

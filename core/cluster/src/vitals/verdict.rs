@@ -62,8 +62,10 @@ impl fmt::Display for Symptom {
                 let side = if ms < 0 { "behind" } else { "ahead of" };
                 write!(f, "its clock is {} s {side} the other brokers", (ms.unsigned_abs() + 500) / 1_000)
             }
-            Self::SlowLink(peer, ms) => write!(f, "its link to broker {peer} delays or loses messages, by {ms} ms"),
-            Self::SlowLinks(ms) => write!(f, "its links or its process delay or lose messages, by {ms} ms"),
+            Self::SlowLink(peer, ms) => {
+                write!(f, "its link to broker {peer} delays or loses messages, by at least {ms} ms")
+            }
+            Self::SlowLinks(ms) => write!(f, "its links or its process delay or lose messages, by at least {ms} ms"),
             Self::SlowDisk(own, usual) => write!(f, "a flush of its disk takes {own} ms, and {usual} ms on its peers"),
             Self::RefusesClients(ms) => write!(f, "it has refused all new clients for {} s", ms / 1_000),
             Self::ListenerLost => write!(f, "other brokers can no longer connect to its listener for clients"),
@@ -84,9 +86,19 @@ pub struct Degradation {
     pub is_over: bool,
     /// Whether the broker hands its leaderships over.
     pub is_drained: bool,
+    /// The time without symptoms after which the verdict ends. Brokers of 0.1.4 neither report nor pass it on.
+    pub quiet_seconds: Option<u32>,
+    /// For how much longer an operator's `undrain` keeps the broker from being drained.
+    pub undrained_seconds: Option<u32>,
 }
 
 impl Degradation {
+    /// A verdict for a present symptom, without times.
+    #[must_use]
+    pub const fn new(broker: BrokerId, symptom: Symptom, is_drained: bool) -> Self {
+        Self { broker, symptom, is_over: false, is_drained, quiet_seconds: None, undrained_seconds: None }
+    }
+
     /// The broker with the highest rank is drained. Among equals, a drain stays where it is.
     pub(super) fn rank(&self) -> impl Ord + use<> {
         ((!self.is_over).then(|| self.symptom.severity()), self.is_drained, self.broker)

@@ -219,8 +219,10 @@ fn accept(
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let mut limits = limits(cx, target.topic);
     // The refusal of a timestamp is final, and this broker's time may be the wrong one.
-    limits.before_max_ms = limits.before_max_ms.saturating_add(cx.connection.clock_doubt);
-    if cx.connection.clock_doubt == i64::MAX {
+    let (doubt, lead) = (cx.connection.clock_doubt, cx.connection.clock_lead);
+    limits.before_max_ms = limits.before_max_ms.saturating_add(doubt.max(lead.saturating_neg()));
+    limits.after_max_ms = limits.after_max_ms.saturating_add(lead.max(0));
+    if doubt == i64::MAX {
         limits.after_max_ms = i64::MAX;
     }
     if target.topic.settings.is_scheduled {

@@ -222,8 +222,9 @@ impl Connection {
         }
     }
 
-    /// Sets [`ConnectionState::clock_doubt`].
-    pub(crate) const fn set_clock_doubt(&mut self, clock_doubt: i64) {
+    /// Sets [`ConnectionState::clock_doubt`] and [`ConnectionState::clock_lead`].
+    pub(crate) const fn set_clock_doubt(&mut self, clock_doubt: i64, clock_lead: i64) {
+        self.state.clock_lead = clock_lead;
         self.state.clock_doubt = clock_doubt;
     }
 

@@ -87,6 +87,8 @@ pub struct ConnectionState {
     pub(crate) first_metadata_at: Option<Instant>,
     /// The milliseconds by which the time may be ahead (rule V10), or `i64::MAX` while it may also be behind.
     pub(crate) clock_doubt: i64,
+    /// The milliseconds by which the machine's clock is ahead of the time, while it may be right (rule V9).
+    pub(crate) clock_lead: i64,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
     /// The injected error of the running request. No other request runs meanwhile.
@@ -113,6 +115,7 @@ impl ConnectionState {
             stranded_since: None,
             first_metadata_at: None,
             clock_doubt: 0,
+            clock_lead: 0,
             share_sessions: BTreeMap::new(),
             injected: None,
         }

@@ -39,11 +39,11 @@ impl HostedConnection {
     }
 
     /// Passes an event to the core and carries out its effects.
-    pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
+    pub fn step(&mut self, raw: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));
         let directory = &host.context().front.directory;
-        let (now, doubt) = directory.clock().read(now);
-        self.core.set_clock_doubt(timestamp_doubt(directory, now, doubt));
+        let (now, doubt) = directory.clock().read(raw);
+        self.core.set_clock_doubt(timestamp_doubt(directory, now, doubt), directory.clock().unrefuted_lead(raw, now));
         self.core.step(now, event, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {

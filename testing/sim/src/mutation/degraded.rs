@@ -7,6 +7,7 @@ use millrace_raft::mutation::Mutation as Raft;
 use super::Catcher::{self, Simulator, Test};
 
 const CONSENSUS: Catcher = Test("the tests of core/raft/");
+const VITALS: Catcher = Test("the tests of core/cluster/src/vitals/");
 
 pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::FixedTimers, Simulator),
@@ -21,7 +22,15 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::IgnoreSlowDisk, Simulator),
     (Cluster::IgnoreLinks, Simulator),
-    (Cluster::DrainAll, Test("the tests of core/cluster/src/vitals/")),
+    (Cluster::JudgeOneStall, VITALS),
+    (Cluster::JudgeShortCut, VITALS),
+    (Cluster::CountAftermath, VITALS),
+    (Cluster::MeasureOwnStall, VITALS),
+    (Cluster::BlameLargeRecord, VITALS),
+    (Cluster::DrainAll, VITALS),
+    (Cluster::DrainAgain, VITALS),
+    (Cluster::RefuseAfterSleep, VITALS),
+    (Cluster::DoubtSleep, VITALS),
     (Cluster::TrustOwnClock, Simulator),
 ];
 

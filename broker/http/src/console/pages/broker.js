@@ -5,12 +5,12 @@ import { at } from "../shared/api.js";
 import { BROKER, brokerState } from "../shared/columns.js";
 import { bytes, count, plural } from "../shared/format.js";
 import { History, RangeChoice } from "../shared/history.js";
-import { Operations, decommission, drain } from "../shared/operations.js";
+import { Operations, decommission, drain, undrain } from "../shared/operations.js";
 import { Figures, Head, Loaded, Note, Tabs, button, quiet } from "../shared/parts.js";
 import { Settings } from "../shared/settings.js";
 import { read } from "../shared/store.js";
 import { LocalList } from "../shared/table.js";
-import { mayDecommission, mayDrain } from "./brokers.js";
+import { mayDecommission, mayDrain, mayUndrain } from "./brokers.js";
 
 const CLIENT_COLUMNS = [
   { title: "Client id", cell: ({ client_id: id }) => id || quiet("none") },
@@ -65,6 +65,7 @@ export function Broker({ name }) {
   return [
     h(Head, broker ? { ...head, state: brokerState(broker), facts: facts(broker, details.data?.version) } : head,
       broker && mayDecommission(broker) && button("Decommission", () => decommission(broker.id), { class: "danger" }),
+      broker && mayUndrain(broker) && button("Undrain", () => undrain(broker.id)),
       broker && mayDrain(broker) && button("Drain", () => drain(broker.id))),
     h(Loaded, { from: status }, ({ operations }) => (broker
       ? body(broker, operations.filter((one) => one.broker === broker.id), details)

@@ -2,12 +2,13 @@
 
 import { h } from "../vendor/preact.mjs";
 import { BROKER, withDetails } from "../shared/columns.js";
-import { Operations, decommission, drain, rebalance } from "../shared/operations.js";
+import { Operations, decommission, drain, rebalance, undrain } from "../shared/operations.js";
 import { Card, Head, Loaded, Note, primary, rowAction, sentence } from "../shared/parts.js";
 import { mayOnCluster, read } from "../shared/store.js";
 import { Table } from "../shared/table.js";
 
 export const mayDrain = ({ state, reachable }) => mayOnCluster("ALTER") && state === "active" && reachable;
+export const mayUndrain = ({ drained }) => mayOnCluster("ALTER") && drained;
 export const mayDecommission = ({ state }) => mayOnCluster("ALTER") && state !== "leaving";
 
 function facts({ acceptors, feature_level: level, finalized }) {
@@ -29,6 +30,7 @@ function notes({ finalized, outdated_brokers: outdated, majority_reachable: hasM
 
 const actions = (broker) => [
   mayDrain(broker) && rowAction("Drain", `broker ${broker.id}`, () => drain(broker.id)),
+  mayUndrain(broker) && rowAction("Undrain", `broker ${broker.id}`, () => undrain(broker.id)),
   mayDecommission(broker) && rowAction("Decommission", `broker ${broker.id}`, () => decommission(broker.id)),
 ];
 

@@ -62,6 +62,10 @@ export const drain = (broker) => openForm({
   action: "Drain", submit: ({ force }) => begin({ kind: "drain", broker, force: Boolean(force) }),
 });
 
+export const undrain = (broker) => confirmChange(`End the drain of broker ${broker}?`,
+  "It may lead partitions again, and the same cause does not drain it for an hour.", "End it",
+  () => ask(`brokers/${broker}/drain`, { method: "DELETE" }));
+
 export const decommission = (broker) => openForm({
   title: `Decommission broker ${broker}?`,
   text: "Its replicas move to the other brokers. Then it leaves the cluster for good.",

@@ -336,7 +336,7 @@ fn commands_and_the_work_in_the_store_avoid_a_wrong_clock() {
         admin.world.set_reachable(2, has_peer);
         let (broker, symptom) = (BrokerId(i32::from(wrong)), Symptom::Clock(3_600_000));
         let directory = &admin.world.shared.directory;
-        directory.vitals().set_degraded(vec![Degradation { broker, symptom, is_over, is_drained: true }]);
+        directory.vitals().set_degraded(vec![Degradation { is_over, ..Degradation::new(broker, symptom, true) }]);
         assert_eq!(crate::host::executor(directory), Some(BrokerId(executor)));
         let response = admin.request(12, &request(&[]));
         assert_eq!(response.unknown_tagged_fields.get(&10_006).map(|id| id[3]), (!is_over).then_some(wrong));

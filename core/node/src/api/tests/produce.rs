@@ -233,13 +233,14 @@ fn refusals_have_kafkas_codes() {
 fn a_timestamp_is_refused_only_if_it_fits_no_possible_time() {
     const DAY: i64 = 86_400_000;
     let (mut world, connection) = fixture(&[("message.timestamp.before.max.ms", "3600000")]);
-    for (doubt, accepted) in [(0, 0..=0), (DAY, -1..=0), (i64::MAX, -2..=1)] {
-        world.connection_mut(connection).set_clock_doubt(doubt);
+    let cases = [(0, 0, 0..=0), (DAY, 0, -1..=0), (i64::MAX, 0, -2..=1), (0, DAY, 0..=1), (0, -DAY, -1..=0)];
+    for (doubt, lead, accepted) in cases {
+        world.connection_mut(connection).set_clock_doubt(doubt, lead);
         for days in -2..=1_i64 {
             let records = BatchBuilder::new(START_WALL + days * DAY, Codec::None).push(None, Some(b"x")).build();
             let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, records.expect("a batch"))]));
             let expected = if accepted.contains(&days) { ErrorCode::None } else { ErrorCode::InvalidTimestamp };
-            assert_eq!(code(&response), expected, "{doubt} {days}");
+            assert_eq!(code(&response), expected, "{doubt} {lead} {days}");
         }
     }
 }
