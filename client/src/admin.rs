@@ -200,10 +200,16 @@ impl Admin {
     /// command line of Millrace uses this; it is no stable interface.
     #[doc(hidden)]
     pub async fn exchange_tag(&self, tag: i32, value: Bytes) -> Result<Option<Bytes>> {
+        self.exchange_tag_with(None, tag, value).await
+    }
+
+    /// Like [`Self::exchange_tag`], with this `broker` if one is given.
+    #[doc(hidden)]
+    pub async fn exchange_tag_with(&self, broker: Option<i32>, tag: i32, value: Bytes) -> Result<Option<Bytes>> {
         const API: &str = "DescribeCluster";
         let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, value);
         let ResponseKind::DescribeCluster(mut response) =
-            self.send(Target::Any, RequestKind::DescribeCluster(request)).await?
+            self.send(broker.map_or(Target::Any, Target::Broker), RequestKind::DescribeCluster(request)).await?
         else {
             return Err(ClientError::protocol(API, "a response to another request"));
         };

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_types::Secret;
+use millrace_types::shell;
 use pkcs5::EncryptionScheme;
 use pkcs5::der::asn1::AnyRef;
 use pkcs5::der::{self, Decode};
@@ -43,26 +44,18 @@ enum Problem {
     NoKey,
 }
 
-/// Returns `text` as one word of a shell, for a command that an error message suggests.
-#[doc(hidden)]
-#[must_use]
-pub fn shell_word(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-@=".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 /// Returns the name of a file beside `input` that does not exist yet, so that a suggested command overwrites nothing.
 fn new_file(input: &Path, stem: &str, extension: &str) -> String {
     let numbers = std::iter::once(String::new()).chain((2..100).map(|number| format!("-{number}")));
     let mut paths = numbers.map(|number| input.with_file_name(format!("{stem}{number}.{extension}")));
-    shell_word(&paths.find(|path| path != input && !path.exists()).unwrap_or_default().display().to_string())
+    shell::word(&paths.find(|path| path != input && !path.exists()).unwrap_or_default().display().to_string())
 }
 
 /// Returns the command that converts a PKCS#12 store, or else one of Java, to a PEM file with the name `stem`.
 #[doc(hidden)]
 #[must_use]
 pub fn store_conversion(path: &Path, stem: &str, is_pkcs12: bool) -> String {
-    let file = shell_word(&path.display().to_string());
+    let file = shell::word(&path.display().to_string());
     let (p12, pem) = (new_file(path, stem, "p12"), new_file(path, stem, "pem"));
     if is_pkcs12 {
         format!("`openssl pkcs12 -in {file} -nodes -out {pem}` (add -legacy if OpenSSL calls its cipher unsupported)")
@@ -84,7 +77,7 @@ impl PemError {
     fn text(&self) -> String {
         let subject = self.file.as_ref().map_or_else(|| "the PEM text".to_owned(), |path| path.display().to_string());
         let path = self.file.as_deref().unwrap_or_else(|| Path::new("FILE"));
-        let (file, out) = (shell_word(&path.display().to_string()), |stem| new_file(path, stem, "pem"));
+        let (file, out) = (shell::word(&path.display().to_string()), |stem| new_file(path, stem, "pem"));
         let convert = |what: &str, command: String| {
             format!("{subject} is {what}; convert it to PEM with {command}, and use the result in its place")
         };

@@ -27,7 +27,7 @@ impl fmt::Display for Corruption {
             f,
             "{} is corrupt at byte {}: {}; offsets {} to {} were flushed and cannot be read. Other replicas of the partition \
              replace them. Without another replica the partition serves the records below and takes no writes: restore the file \
-             from a copy, or give the corrupt records up: run `millrace repair` on the stopped broker's directory, or set \
+             from a copy, or give the corrupt records up: run `millrace repair DIR` on the stopped broker's directory, or set \
              unclean.recovery.strategy=after:0 for the topic",
             self.file.display(),
             self.position,

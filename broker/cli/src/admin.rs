@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use millrace_client::Admin;
 use millrace_services::command::Command;
+use millrace_services::status::ClusterStatus;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -14,7 +15,10 @@ use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::http::{self, HttpClient};
 use super::security::{SHARED, SecurityFlags, Settings};
-use super::{kafka_route, security_advice};
+use super::{kafka_route, security_advice, suggested};
+
+/// How long a finished command waits for the address that it suggests.
+const LOOKUP_SECONDS: u64 = 5;
 
 /// The end of the error for a route that the broker lacks.
 pub(super) const OLDER_RELEASE: &str = "the broker has an older release, which lacks this command";
@@ -26,6 +30,7 @@ pub(super) struct AdminFlags {
     /// else bootstrap.servers of --client-config, or the admin interface at 127.0.0.1:9644].
     #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true, help_heading = SHARED)]
     #[arg(visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDRESSES")]
+    #[arg(overrides_with = "bootstrap")]
     bootstrap: Option<String>,
     /// Addresses of admin interfaces to use in place of --bootstrap, separated by commas; the first that answers is used.
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', global = true, help_heading = SHARED)]
@@ -108,8 +113,9 @@ impl AdminFlags {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
             let command = Command { method: method.to_owned(), path, body: body.cloned() };
+            let is_patient = self.timeout.is_some();
             let (status, body) =
-                kafka_route::request(bootstrap, settings, self.timeout(), self.work, self.timeout.is_some(), &command)?;
+                kafka_route::request(bootstrap, None, settings, self.timeout(), self.work, is_patient, &command)?;
             return read(bootstrap, status, body);
         }
         let (address, status, body) = self.over_http(method, &path, body)?;
@@ -137,13 +143,23 @@ impl AdminFlags {
         for url in http::addresses(&self.admin, settings) {
             let interface = HttpClient::new(&url, settings, self.timeout() + self.work)?;
             match interface.request(method, path, body) {
-                Ok((status, body)) => return Ok((interface.address.to_owned(), status, body)),
+                Ok((status, body)) => {
+                    let flags = Self { admin: vec![url.clone()], ..self.within(LOOKUP_SECONDS) };
+                    suggested::remember_lookup(move || flags.own_bootstrap());
+                    return Ok((interface.address.to_owned(), status, body));
+                }
                 // All brokers have the same users, so another one would refuse the login too.
                 Err(error) if error.code == EXIT_REFUSED => return Err(error),
                 Err(error) => failure = error,
             }
         }
         Err(failure)
+    }
+
+    /// Returns the Kafka address of the broker that answers.
+    fn own_bootstrap(&self) -> Option<String> {
+        let ClusterStatus { broker_id, brokers, .. } = self.ask("GET", "cluster/status", None).ok()?;
+        brokers.into_iter().find(|broker| broker.id == broker_id)?.address
     }
 
     /// Like [`Self::ask`] with GET, for async functions.

@@ -38,6 +38,7 @@ pub(super) struct ConnectFlags {
     /// Addresses of the cluster, separated by commas [default: bootstrap.servers of --client-config, or 127.0.0.1:9092].
     #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true, help_heading = SHARED)]
     #[arg(visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDRESSES")]
+    #[arg(overrides_with = "bootstrap")]
     bootstrap: Option<String>,
     /// Print JSON, one document per line.
     #[arg(long, global = true, help_heading = SHARED)]
@@ -120,7 +121,14 @@ pub(super) fn print<T: Into<Text>>(
     json: &serde_json::Value,
     text: impl FnOnce() -> T,
 ) -> Result<(), CliError> {
-    let text = if as_json { Text::json(&json.to_string()) } else { text().into() };
+    if as_json {
+        return print_verbatim(Text::json(&json.to_string()));
+    }
+    print_verbatim(super::suggested::complete(text().into().to_string()))
+}
+
+/// Prints escaped `text` without completing the commands in it, as stored data needs.
+pub(super) fn print_verbatim(text: impl std::fmt::Display) -> Result<(), CliError> {
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 

@@ -69,9 +69,9 @@ impl CliError {
 }
 
 /// The hint for a topic that is no key-value store.
-pub(super) const NO_STORE: &str = "`millrace kv create TOPIC` creates a store.";
+pub(super) const NO_STORE: &str = "`millrace kv create NAME` creates a store, as a new topic.";
 
-const IS_QUEUE: &str = "The group is a queue with unfinished jobs. `millrace queue delete --force` deletes it.";
+const IS_QUEUE: &str = "The group is a queue with unfinished jobs. `millrace queue delete GROUP --force` deletes it.";
 
 const NO_ROOM_FOR_GROUP: &str = "The broker's memory for groups has no room for the group's owner. `millrace group delete \
     --idle 1h` lists the unused groups, and deletes them with --yes. Or raise group.state.total.bytes.";
@@ -162,7 +162,9 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
                 (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
             }
             ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
-            ErrorCode::InvalidConfig => (EXIT_REFUSED, "`millrace topic describe TOPIC` lists the keys."),
+            ErrorCode::InvalidConfig => {
+                (EXIT_REFUSED, "`millrace topic describe NAME --json` lists the keys, for any topic.")
+            }
             ErrorCode::NonEmptyGroup => {
                 (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
             }

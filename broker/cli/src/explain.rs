@@ -3,6 +3,7 @@
 use clap::Args;
 use indicatif::HumanCount;
 use millrace_services::explain::{Explanation, Health};
+use millrace_types::shell::fill;
 use serde_json::json;
 
 use super::CliResult;
@@ -57,7 +58,7 @@ fn text(Explanation { topic, counts, partitions, omitted, notes, .. }: &Explanat
         lines.push(format!("{} more partitions are not shown.", HumanCount(*omitted as u64)));
     }
     if *omitted > 0 || partitions.get(DETAILED_MAX).is_some_and(|one| one.health != Health::Healthy) {
-        lines.push(format!("`millrace explain {topic} PARTITION` explains any partition in full."));
+        lines.push(fill("`millrace explain TOPIC PARTITION` explains any partition in full.", &[("TOPIC", topic)]));
     }
     lines
 }

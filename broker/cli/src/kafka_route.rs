@@ -22,8 +22,8 @@ pub(super) fn config(bootstrap: &str, timeout: Duration, work: Duration) -> Clie
     config
 }
 
-/// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
-/// `work` extends the time limits for a slow handler.
+/// Sends `command` to `broker`, or else to any live broker of the cluster at `bootstrap`. Returns the status and the
+/// body of the response. `work` extends the time limits for a slow handler.
 /// With `is_patient`, `timeout` also applies to an unreachable cluster.
 ///
 /// The client repeats a request whose connection ends, which is safe since all these requests are idempotent.
@@ -32,6 +32,7 @@ pub(super) fn config(bootstrap: &str, timeout: Duration, work: Duration) -> Clie
 /// No broker answers in time, or it refuses the login or has an older release.
 pub(super) fn request(
     bootstrap: &str,
+    broker: Option<i32>,
     settings: &Settings,
     timeout: Duration,
     work: Duration,
@@ -42,7 +43,7 @@ pub(super) fn request(
     let answer = runtime.block_on(async {
         let config = settings.security.secure(config(bootstrap, timeout, work));
         let admin = if is_patient { config.connect_within(timeout).await? } else { config.connect().await? };
-        exchange(&admin, command).await
+        exchange_with(&admin, broker, command).await
     });
     runtime.shutdown_background();
     answer?.ok_or_else(|| {
@@ -56,8 +57,16 @@ pub(super) fn request(
 /// # Errors
 /// No broker answers in time.
 pub(super) async fn exchange(admin: &Admin, command: &Command) -> Result<Option<(u16, Value)>, CliError> {
+    exchange_with(admin, None, command).await
+}
+
+async fn exchange_with(
+    admin: &Admin,
+    broker: Option<i32>,
+    command: &Command,
+) -> Result<Option<(u16, Value)>, CliError> {
     let command = serde_json::to_vec(command).map_err(|error| CliError::new(error.to_string()))?;
-    let Some(answer) = admin.exchange_tag(COMMAND_TAG, command.into()).await? else { return Ok(None) };
+    let Some(answer) = admin.exchange_tag_with(broker, COMMAND_TAG, command.into()).await? else { return Ok(None) };
     let read = answer.split_first_chunk::<2>().and_then(|(status, body)| {
         let body = if body.is_empty() { Value::Null } else { serde_json::from_slice(body).ok()? };
         Some((u16::from_be_bytes(*status), body))

@@ -57,6 +57,7 @@ mod secure;
 mod security;
 mod security_advice;
 mod serve;
+mod suggested;
 mod topic;
 mod topic_describe;
 mod topic_space;

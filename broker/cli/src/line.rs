@@ -35,7 +35,7 @@ pub fn parse(version: &'static str, words: impl IntoIterator<Item = OsString>) -
         move_shared_flags(&program, arguments);
     }
     let matches = program.try_get_matches_from(&words).map_err(|error| with_advice(error, &words))?;
-    Cli::from_arg_matches(&matches)
+    Cli::from_arg_matches(&matches).inspect(|_| crate::suggested::remember(Cli::command, matches.clone()))
 }
 
 /// clap has only one heading for commands, so the others are put into the list that it renders.

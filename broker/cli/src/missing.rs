@@ -3,6 +3,7 @@
 use millrace_client::admin::{Outcomes, TopicDescription};
 use millrace_client::{Admin, ClientError};
 use millrace_types::ErrorCode;
+use millrace_types::shell::fill;
 
 use super::error::CliError;
 
@@ -45,6 +46,7 @@ impl Kind {
             }
             Self::Group => ("group", "`millrace group list` lists the groups."),
         };
+        let hint = fill(hint, &[("TOPIC", name)]);
         CliError::missing(format!("there is no {kind} {name}{}\n  {hint}", suggestion(name, known)))
     }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use millrace_services::command::Command;
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -11,6 +12,7 @@ use super::connect::{print, table};
 use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
 use super::http::{HttpClient, addresses, segment};
+use super::kafka_route;
 use super::security::{SHARED, SecurityFlags, Settings};
 
 /// Flags of `millrace partition`.
@@ -58,6 +60,11 @@ enum PartitionCommand {
         /// Admin address of one of these brokers [default: admin.url of --client-config, or 127.0.0.1:9644].
         #[arg(long, env = "MILLRACE_ADMIN_URL")]
         admin: Option<String>,
+        /// Addresses of the cluster for Kafka clients, in place of --admin. The first of --voters gets the request
+        /// [default without --admin: MILLRACE_BOOTSTRAP, or bootstrap.servers of --client-config].
+        #[arg(long, help_heading = SHARED, overrides_with = "bootstrap")]
+        #[arg(visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDRESSES")]
+        bootstrap: Option<String>,
     },
 }
 
@@ -72,7 +79,9 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
         let has_bootstrap = std::env::var_os("MILLRACE_BOOTSTRAP").is_some_and(|it| !it.is_empty());
         if flag.is_empty() && settings.admin.is_none() && (has_bootstrap || settings.bootstrap.is_some()) {
             let asked = addresses.join(",");
-            super::complain(&format!("`partition` uses no bootstrap address, and asks {asked}. --admin names others."));
+            super::complain(&format!(
+                "`partition describe` uses no bootstrap address, and asks {asked}. --admin names others."
+            ));
         }
         addresses
     };
@@ -80,7 +89,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
         PartitionCommand::Describe { topic, partition, admin } => {
             describe(args.json, topic, *partition, &addresses(admin), settings, timeout)?;
         }
-        PartitionCommand::Force { topic, partition, voters, accept_loss, admin } => {
+        PartitionCommand::Force { topic, partition, voters, accept_loss, admin, bootstrap } => {
             if !accept_loss {
                 let text = "records that only the lost replicas have are lost permanently, even acknowledged ones; \
                             confirm with --accept-loss";
@@ -88,8 +97,20 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             }
             let path = format!("/api/v1/topics/{}/partitions/{partition}/force-configuration", segment(topic));
             let body = json!({"voters": voters, "accept_loss": true});
-            let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
-            let forced = HttpClient::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
+            let of_file = settings.bootstrap.as_deref().filter(|_| settings.admin.is_none());
+            let variable = std::env::var("MILLRACE_BOOTSTRAP").ok().filter(|addresses| !addresses.trim().is_empty());
+            let default = variable.as_deref().or(of_file).filter(|_| admin.is_none());
+            let forced = if let Some(bootstrap) = bootstrap.as_deref().or(default) {
+                let (survivor, command) =
+                    (voters.first().copied(), Command { method: "POST".into(), path, body: Some(body) });
+                // The broker's own time limit ends the request, so that the client does not repeat it.
+                let (status, body) =
+                    kafka_route::request(bootstrap, survivor, settings, timeout, timeout, false, &command)?;
+                super::admin::read(bootstrap, status, body)?
+            } else {
+                let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
+                HttpClient::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?
+            };
             print(args.json, &forced, || text_of(&forced))?;
         }
     }

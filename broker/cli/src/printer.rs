@@ -104,5 +104,5 @@ pub(super) fn is_closed() -> bool {
 
 /// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
 pub(super) fn complain(text: &str) {
-    let _ignored = writeln!(io::stderr(), "millrace: {}", Text::message(text));
+    let _ignored = writeln!(io::stderr(), "millrace: {}", Text::message(&super::suggested::complete(text.to_owned())));
 }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use millrace_schemas::format::{Format, MAX_SCHEMA_BYTES};
 use millrace_schemas::registry::{Draft, Reference, topic_of};
+use millrace_server::terminal::Text;
 use millrace_server::terminal::table;
 use serde_json::{Value, json};
 
@@ -165,9 +166,12 @@ fn list_versions(flags: &AdminFlags, subject: &str, deleted: bool) -> Result<(),
 
 fn get(flags: &AdminFlags, path: &str) -> Result<(), CliError> {
     let found: Value = flags.ask("GET", path, None)?;
+    if flags.json {
+        return print(true, &found, String::new);
+    }
     // The terminal's escaping would turn a tab into text that no parser takes.
     let lines = found["schema"].as_str().unwrap_or_default().lines().map(|line| line.replace('\t', "    "));
-    print(flags.json, &found, || lines.collect::<Vec<_>>())
+    crate::connect::print_verbatim(Text::from(lines.collect::<Vec<_>>()))
 }
 
 fn register(flags: &AdminFlags, args: &FileArgs) -> Result<(), CliError> {

@@ -18,7 +18,7 @@ pub(super) const GRANT: &str = "An administrator grants permissions with `millra
 pub(super) fn of_problem(problem: SecurityProblem) -> (u8, &'static str) {
     let advice = match problem {
         SecurityProblem::UnknownAuthority => "Name the certificate of the cluster's CA with --tls-ca FILE.",
-        SecurityProblem::CertificateExpired => "Renew the broker's certificate, as with `millrace secure --renew`.",
+        SecurityProblem::CertificateExpired => "Renew the broker's certificate, as with `millrace secure DIR --renew`.",
         SecurityProblem::WrongHostName => {
             "Connect to a name that the certificate has. The broker must also advertise such a name."
         }

@@ -55,7 +55,7 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
             document["mirror"] = json!(mirror);
         }
         connect.print(&document, || {
-            let mirror = Vec::from_iter(mirror.map(adopt::mirror_line));
+            let mirror = Vec::from_iter(mirror.map(|progress| adopt::mirror_line(&topic.name, progress)));
             [text(topic, &configs, &starts.offsets, &ends.offsets), mirror, topic_tiers::text(&tiers)].concat()
         })?;
     }

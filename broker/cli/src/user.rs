@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use millrace_client::admin::ScramCredential;
 use millrace_client::{Admin, ClientError};
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, ScramMechanism};
 use serde_json::json;
 
@@ -100,7 +101,8 @@ async fn add(connect: &ConnectFlags, admin: &Admin, args: &SetArgs) -> Result<()
         return Err(CliError::with_code(EXIT_REFUSED, format!("{} stands for {meaning}: use another name", args.name)));
     }
     if !credentials_of(admin, &args.name).await?.is_empty() {
-        let text = format!("the user {} exists already\n  `millrace user password` changes its password.", args.name);
+        let hint = fill("`millrace user password NAME` changes its password.", &[("NAME", &args.name)]);
+        let text = format!("the user {} exists already\n  {hint}", args.name);
         return Err(CliError::with_code(EXIT_REFUSED, text));
     }
     let defaults = if args.mechanism.is_empty() { &ScramCredential::BOTH[..] } else { &[] };

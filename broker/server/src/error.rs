@@ -11,12 +11,13 @@ use millrace_node::journals::SalvageError;
 use millrace_storage::wal::WalError;
 use millrace_storage::{DataDirError, DiskError, JournalError};
 use millrace_types::BrokerId;
+use millrace_types::shell::fill;
 use thiserror::Error;
 
 use crate::net::address::AddressError;
 
-const REMOVE_JOURNAL: &str = ". If the file is beyond repair, run `millrace restore declare` on the data directory, and \
-    remove the file. Its records are then fetched from other replicas; those of topics with one replica are lost";
+const REMOVE_JOURNAL: &str = ". If the file is beyond repair, run `millrace restore declare DIR` on the data directory, \
+    and remove the file. Its records are then fetched from other replicas; those of topics with one replica are lost";
 
 /// An error that prevents a broker from starting, or makes it exit.
 #[derive(Debug, Error)]
@@ -123,7 +124,7 @@ pub enum StartError {
     /// A journal has lost records, and no other broker has them.
     #[error(
         "data directory {dir}: {what}. No other broker has the lost records. Nothing was deleted: \
-         `millrace repair {dir}` says what is lost, and lets the broker go on with the rest", dir = path.display()
+         {} with the rest", repair_advice(path), dir = path.display()
     )]
     DamagedJournal {
         /// The directory.
@@ -260,12 +261,16 @@ pub enum StartError {
     LogFilter(String),
 }
 
+fn repair_advice(path: &Path) -> String {
+    fill("`millrace repair DIR` says what is lost, and lets the broker go on", &[("DIR", &path.to_string_lossy())])
+}
+
 impl StartError {
     /// Adds the way on, if a file of the data directory `path` has caused the error.
     #[must_use]
     pub fn with_way_on(self, path: &Path) -> Self {
         const LATER: &str = "If a later release has written the file, start that release";
-        let repair = format!("`millrace repair {}` says what is lost, and lets the broker go on", path.display());
+        let repair = repair_advice(path);
         let way_on = match &self {
             Self::DataDir { source: DataDirError::UnknownVersion { .. }, .. } => format!("{LATER}. Otherwise {repair}"),
             Self::DataDir { source: DataDirError::Malformed { .. } | DataDirError::LostIdentity { .. }, .. }

@@ -230,8 +230,8 @@ fn topics_return_under_the_names_that_are_left() {
     let broker = Broker::start(root.path(), &[]);
     ["early", "legible", "intact", names[2]].into_iter().for_each(|topic| assert_whole(&broker, topic));
     let shell = Shell(broker.address.to_string());
-    let held = "intact keeps all its records until you run `millrace topic alter`. Its last known settings were \
-                retention.ms=777000000.";
+    let held = "intact keeps all its records. `millrace topic alter intact --set retention.ms=777000000` returns to \
+                its last known settings.";
     assert!(report["losses"].as_array().expect("a list").iter().any(|loss| loss["what"] == held), "{report}");
     assert!(!shell.run("topic describe intact --json", 0).contains("777000000"), "a lost change may have raised it");
     assert_eq!(shell.run("consume early --group=billing --max=1 --from-beginning", 0).lines().next(), Some(&*value(2)));

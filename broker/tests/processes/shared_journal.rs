@@ -64,7 +64,7 @@ fn the_advice_for_a_corrupt_header_works() {
     let file = crash_with_entries(directory.path());
     overwrite(&file, 20);
     let text = failure(&mut command(directory.path(), &[]));
-    assert!(text.contains("run `millrace restore declare` on the data directory, and remove the file"), "{text}");
+    assert!(text.contains("run `millrace restore declare DIR` on the data directory, and remove the file"), "{text}");
     assert!(program().args(["restore", "declare"]).arg(directory.path()).output().expect("it runs").status.success());
     std::fs::remove_file(file).expect("removed");
     let broker = Broker::start(directory.path(), &[]);

@@ -160,7 +160,7 @@ pub fn plan<'a>(
             records::known(&kept, &here.reports().await, &mut checks);
             let stays: Vec<&str> =
                 kept.iter().map(|topic| &*topic.name).filter(|name| !selects.matches(name)).collect();
-            let text = "a mirror outlasts its pattern: `millrace topic delete` removes";
+            let text = "a mirror outlasts its pattern: `millrace topic delete TOPIC` removes";
             plan.warnings.extend((!stays.is_empty()).then(|| format!("{text} {}", some_of(&stays))));
         }
         errors.extend(checks.errors(Condition::Permissions));

@@ -225,7 +225,7 @@ impl TransactionCheck {
                 first_offset,
                 "aborted a hanging transaction: its marker was lost, and no coordinator remembers its outcome. If its \
                  producer had committed it, reads from the remote store may still return its uploaded records; see \
-                 `millrace remote check --checksums`"
+                 `millrace remote check URL --checksums`"
             );
         } else {
             tracing::error!(

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_storage::{AppendError, QueueConfig};
+use millrace_types::shell::fill;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
 use crate::call::{Caller, ReplyTo};
@@ -121,12 +122,13 @@ impl Queues {
             if state.view.queue_refusal().is_none() {
                 tracing::warn!(%partition, %queue, bytes, limit, "a queue is full, so the partition refuses new jobs");
             }
-            state.view.set_queue_refusal(Some(format!(
+            let text = format!(
                 "Queue {queue} is full: its unfinished jobs in partition {} take about {bytes} bytes, and \
                  queue.max.bytes is {limit}. Producers are refused until workers catch up. Add workers, raise that \
-                 key of the topic, or drop the jobs with `millrace queue purge {queue}`.",
+                 key of the topic, or drop the jobs with `millrace queue purge GROUP`.",
                 partition.partition
-            )));
+            );
+            state.view.set_queue_refusal(Some(fill(&text, &[("GROUP", &queue.to_string())])));
         } else if start.is_some() {
             self.take_jobs(state);
         }

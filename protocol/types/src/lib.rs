@@ -19,6 +19,8 @@ mod random;
 pub mod schema;
 mod schema_ids;
 mod secret;
+#[doc(hidden)]
+pub mod shell;
 mod tiering;
 mod time;
 mod transaction;

@@ -12,6 +12,7 @@ use millrace_services::adoption::{
     StoppedMirror,
 };
 use millrace_services::command::Command;
+use millrace_types::shell::fill;
 use serde_json::json;
 
 use super::lists::{cell, existing, finding, left_out, passed_over, range, rows, section};
@@ -213,6 +214,6 @@ pub(crate) async fn mirrors_among(
     Ok(mirrors)
 }
 
-pub(crate) fn mirror_line(progress: &MirrorProgress) -> String {
-    format!("mirror, read-only until `millrace adopt promote`: {}", pace(progress))
+pub(crate) fn mirror_line(topic: &str, progress: &MirrorProgress) -> String {
+    fill(&format!("mirror, read-only until `millrace adopt promote TOPIC`: {}", pace(progress)), &[("TOPIC", topic)])
 }

@@ -7,6 +7,7 @@ use clap::Args;
 use millrace_metadata::RecreatedTopic;
 use millrace_server::error::chain;
 use millrace_storage::LockedDir;
+use millrace_types::shell::fill;
 use serde_json::{Value, json};
 
 use super::report::Report;
@@ -59,7 +60,10 @@ pub(crate) fn run(args: &RepairArgs) -> CliResult {
         return Err(CliError::new("the directory cannot be repaired, and nothing has changed").into());
     }
     if !is_due {
-        let text = format!("nothing has changed; confirm with `millrace repair {} --accept-loss`", root.display());
+        let text = fill(
+            "nothing has changed; confirm with `millrace repair DIR --accept-loss`",
+            &[("DIR", &root.to_string_lossy())],
+        );
         let is_done = args.dry_run || plan.repairs.is_empty();
         return if is_done { Ok(()) } else { Err(CliError::with_code(EXIT_REFUSED, text).into()) };
     }

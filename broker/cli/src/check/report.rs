@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use millrace_metadata::RecreatedTopic;
 use millrace_storage::{Finding, JournalError, JournalReport, LogCheck, Severity};
+use millrace_types::shell::fill;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -113,7 +114,9 @@ impl Report {
     /// The command that repairs the damage, if there is some that it can repair.
     pub(super) fn command(&self) -> Option<String> {
         let helps = self.worst() == Some(Severity::Corruption) && !self.repairs.is_empty();
-        helps.then(|| format!("millrace repair {}", self.root.display()))
+        helps.then(|| {
+            fill("`millrace repair DIR`", &[("DIR", &self.root.to_string_lossy())]).trim_matches('`').to_owned()
+        })
     }
 
     /// The findings, the ways on, and a summary line.

@@ -37,7 +37,7 @@ pub(super) fn recreate(
     }
     if !opened.is_alone && !unknown.is_empty() {
         let way = "start the broker, which gets its topics from the other brokers. If health then shows `unknown-logs`, \
-                   `millrace restore print` reads their segments";
+                   `millrace restore print FILE` reads their segments";
         report.left.push(way.to_owned());
     }
     if !opened.is_alone || (unknown.is_empty() && !opened.has_lost) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use millrace_services::configs::{ClusterChange, ConfigValue};
 use millrace_services::moving::PartitionMove;
+use millrace_types::shell::fill;
 use serde_json::{Value, json};
 
 use super::args::{ConfigArgs, MoveArgs};
@@ -83,9 +84,8 @@ async fn follow_move(flags: &AdminFlags, args: &MoveArgs, path: &str) -> Result<
         if doubts > 20 {
             break;
         } else if round == 8 {
-            complain(&format!(
-                "{name} is moving; Ctrl-C leaves it so. `millrace explain {topic} {partition}` shows its progress"
-            ));
+            let hint = fill(&format!("`millrace explain TOPIC {partition}` shows its progress"), &[("TOPIC", topic)]);
+            complain(&format!("{name} is moving; Ctrl-C leaves it so. {hint}"));
         }
         tokio::time::sleep(INTERVAL).await;
     }

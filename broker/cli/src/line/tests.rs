@@ -119,3 +119,18 @@ fn a_broker_in_the_manner_of_kcat_gets_advice() {
     assert!(read("consume -b t").is_ok());
     assert!(read("consume -b t --exit").unwrap_err().contains("--exit-at-end"));
 }
+
+#[test]
+fn every_example_of_the_help_parses() {
+    let mut count = 0;
+    for (_, command) in commands() {
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        for example in help.lines().filter_map(|line| line.trim_start().strip_prefix("millrace ")) {
+            let own =
+                [" > ", " < ", " && ", "(millrace"].iter().fold(example, |line, end| line.split(end).next().unwrap());
+            assert_eq!(read(own).err(), None, "{example}");
+            count += 1;
+        }
+    }
+    assert!(count > 80, "{count}");
+}

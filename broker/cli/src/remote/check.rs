@@ -90,9 +90,10 @@ impl Report {
                 ("outcome", format!("it aborts {transaction}, which earlier objects show as committed"))
             }
             Discrepancy::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
-            Discrepancy::Unexplained => {
-                ("unexplained", "it may have records that the log lacks; `millrace remote clean` deletes it".to_owned())
-            }
+            Discrepancy::Unexplained => (
+                "unexplained",
+                "it may have records that the log lacks; `millrace remote clean URL` deletes it".to_owned(),
+            ),
             Discrepancy::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
             Discrepancy::Unknown => ("unknown", "no broker writes such a name".to_owned()),
         };

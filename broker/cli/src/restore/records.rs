@@ -113,7 +113,8 @@ fn each_batch(path: &Path, mut take: impl FnMut(&BatchHeader, &Bytes) -> Result<
     let text = |error: std::io::Error| error.to_string();
     let (mut file, mut position) = (BufReader::new(File::open(path).map_err(text)?), 0);
     while !file.fill_buf().map_err(text)?.is_empty() {
-        let corrupt = || format!("the batch at byte {position} is corrupt; `millrace repair` keeps the intact ones");
+        let corrupt =
+            || format!("the batch at byte {position} is corrupt; `millrace repair DIR` keeps the intact ones");
         let mut batch = Vec::new();
         file.by_ref().take(HEADER_LEN as u64).read_to_end(&mut batch).map_err(text)?;
         // The space that a segment has allocated ahead holds zeros.

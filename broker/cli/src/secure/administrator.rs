@@ -46,7 +46,7 @@ pub(super) fn ensure(root: &Path, wanted: Option<&str>, broker: Option<&Hosts>) 
     })?;
     match (name_in(root)?, wanted) {
         (found, Some(wanted)) if found != wanted => Err(CliError::new(format!(
-            "{} has the administrator {found} already: add more users with `millrace user add`",
+            "{} has the administrator {found} already: add more users with `millrace user add NAME`",
             root.display()
         ))),
         _ => Ok(text),

@@ -88,7 +88,7 @@ fn escaped(text: &str) -> String {
 
 /// Returns `path` as one word of a shell.
 fn quoted(path: &Path) -> String {
-    millrace_client::pem::shell_word(&path.display().to_string())
+    millrace_types::shell::word(&path.display().to_string())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use millrace_client::pem::shell_word;
 use millrace_metadata::PeerAddress;
 use millrace_metadata::config::{
     BrokerKey, CLUSTER_KEY_FILE, NODE_ID, PEER_SSL_KEY_LOCATION, PEER_SSL_KEYSTORE_LOCATION,
@@ -12,6 +11,7 @@ use millrace_metadata::config::{
 use millrace_metadata::security::Authorizer;
 use millrace_storage::Identity;
 use millrace_types::SecurityProtocol;
+use millrace_types::shell;
 use uuid::Uuid;
 
 use crate::config::{Config, security_dir};
@@ -101,14 +101,14 @@ fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
         key.name == CLUSTER_KEY_FILE.name && config.broker.configured(*key).map(Path::new) == implied_key.as_deref()
     };
     let set = |key: BrokerKey<Option<String>>| {
-        Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.get(key)?))))
+        Some(format!(" --set {}", shell::word(&format!("{key}={}", config.broker.get(key)?))))
     };
     let mut join = format!("millrace serve --join {peer}");
     join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));
     // Each broker protects only its own listeners, so a new one without these settings would open the whole cluster.
     let is_restricted = Authorizer::of(&config.broker).is_enabled() || config.has_secured_listener();
     match folder {
-        Some(folder) => join += &format!(" --secure {}", shell_word(if is_local { folder } else { "ITS_FOLDER" })),
+        Some(folder) => join += &format!(" --secure {}", shell::word(if is_local { folder } else { "ITS_FOLDER" })),
         None if is_restricted => return format!("Add a broker with the same security settings:\n  {join} ..."),
         None => {}
     }

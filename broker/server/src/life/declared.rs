@@ -18,6 +18,7 @@ use millrace_metadata::security::{
 use millrace_metadata::{Broker, Command, CommandResult, CreateTopics, Image, ItemError, NewTopic, initial_topics};
 use millrace_node::login::derive_credential;
 use millrace_protocol::scram;
+use millrace_types::shell::fill;
 use millrace_types::{DirectoryId, ErrorCode, ScramMechanism, Secret, TopicPartition};
 
 use super::reminder::WarningTimer;
@@ -91,10 +92,11 @@ fn check_empty_list(config: &Config, image: &Image, own: Option<DirectoryId>) ->
     };
     let name = &user.name;
     // The other brokers may have lost their lists too, which the stored metadata do not show.
-    Err(StartError::Contradiction(format!(
+    let text = format!(
         "the JAAS settings list no user any more, but {name} could still log in here: list at least one user. If no \
-         broker needs {name}, start with the former settings and run `millrace user delete {name}` first"
-    )))
+         broker needs {name}, start with the former settings and run `millrace user delete NAME` first"
+    );
+    Err(StartError::Contradiction(fill(&text, &[("NAME", name)])))
 }
 
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.

@@ -48,7 +48,7 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
         if reminder.is_due(now) {
             tracing::error!(
                 "not serving clients: the other broker takes this data directory for a copy. If it is one, start on an \
-                 empty directory. If it must replace its original, stop both and run `millrace restore declare` on it"
+                 empty directory. If it must replace its original, stop both and run `millrace restore declare DIR` on it"
             );
         }
         tokio::time::sleep(INTERVAL).await;

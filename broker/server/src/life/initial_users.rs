@@ -44,7 +44,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     if !has_users && mechanisms.any(|mechanism| mechanism != SaslMechanism::OAuthBearer) {
         tracing::warn!(
             "a listener asks for passwords, but there is no user yet: list users in `sasl.jaas.config` or in the \
-             section KafkaServer of a JAAS file, or run `millrace user add` through another listener"
+             section KafkaServer of a JAAS file, or run `millrace user add NAME` through another listener"
         );
     }
 }

@@ -27,7 +27,7 @@ async fn watch(shared: Arc<ServerState>) {
             if std::mem::take(&mut is_first) && !files.is_empty() {
                 tracing::error!(
                     files = files.len(),
-                    "committed records are set aside; `millrace restore list` shows them"
+                    "committed records are set aside; `millrace restore list DIR` shows them"
                 );
             }
             metrics::gauge!(SET_ASIDE_FILES).set(gauge_value(files.len()));

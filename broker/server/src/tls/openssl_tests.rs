@@ -244,7 +244,7 @@ fn the_command_in_an_error_writes_a_new_file_that_works() {
             let others = stores.into_iter().filter(|(key, _)| *key != role);
             load(Ssl, &others.chain([("ssl.client.auth", "required"), (role, file)]).collect::<Vec<_>>())
         };
-        folder.run(&format!("{maker} > {}", pem::shell_word(name)));
+        folder.run(&format!("{maker} > {}", millrace_types::shell::word(name)));
         let error = listener(&folder.path(name)).unwrap_err();
         let command = error.split('`').find(|part| part.starts_with("openssl ")).unwrap();
         let result = command.split(' ').skip_while(|word| *word != "-out").nth(1).unwrap();

@@ -49,7 +49,7 @@ pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Resul
     let image = caller.node.directory.image();
     let Some(topic) = image.topic(SCHEMAS).filter(|topic| topic.partition_count() == 1) else { return Ok(()) };
     let remedy = if caller.has_registry() && !topic.is_mirror() {
-        "these versions by `millrace schema delete --permanent`"
+        "these versions by `millrace schema delete SUBJECT VERSION --permanent`"
     } else {
         "this cluster's topic by `millrace topic delete _schemas`"
     };

@@ -4,6 +4,7 @@ use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartiti
 use kafka_protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,8 +27,9 @@ pub fn delete_group(caller: Caller, id: String) -> Reply<'static, ()> {
                     ServiceError::check(result.error_code, Some("the group has members; stop them first"))?
                 }
                 ErrorCode::PolicyViolation => {
-                    let text = "the group is a queue with unfinished jobs; `millrace queue delete --force` deletes it";
-                    ServiceError::check(result.error_code, Some(text))?
+                    let text =
+                        "the group is a queue with unfinished jobs; `millrace queue delete GROUP --force` deletes it";
+                    ServiceError::check(result.error_code, Some(&fill(text, &[("GROUP", &id)])))?
                 }
                 _ => ServiceError::check(result.error_code, None)?,
             }

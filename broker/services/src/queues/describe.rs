@@ -138,6 +138,9 @@ pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
     let isolation = own.and_then(|own| own.get(SHARE_ISOLATION_LEVEL.name));
     let mut deleted = own.and_then(|own| SHARE_TOPICS.set_in(own)).unwrap_or_default();
     deleted.retain(|name| image.topic(name).is_none() && caller.may(Operation::Describe, ResourceType::Topic, name));
+    let is_visible_mirror = |name: &String| {
+        image.topic(name).is_some_and(|it| it.is_mirror()) && caller.may(Operation::Describe, ResourceType::Topic, name)
+    };
     Facts {
         id: id.to_owned(),
         deleted,
@@ -146,6 +149,7 @@ pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
         reads_committed: isolation.is_some_and(|level| level == "read_committed"),
         lock_duration: Duration::from_millis(lock.unsigned_abs()),
         mirror: mirrors.first().map(|topic| topic.name.to_string()),
+        mirrored_letters: dead_letter_topic_name(&image, id).filter(is_visible_mirror),
         unbound: unbound.filter(|_| is_finalized && image.is_queue(id)).map(|topic| topic.name.to_string()),
         letter_refusal: letter_refusal.filter(|_| dead_letter_topic_name(&image, id).is_some()),
     }

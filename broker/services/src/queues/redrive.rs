@@ -23,6 +23,7 @@ use millrace_node::dead_letters::{Envelope, HEADERS, REDRIVE_SEQUENCE};
 use millrace_node::group::JobCounts;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Offset};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -294,11 +295,11 @@ impl Run<'_> {
             store(from).await?;
             result.map_err(|error| {
                 let text = format!(
-                    "{}\n  The redrive has stopped at letter {from} of {name}-{partition}, and goes on there the next time. \
-                     `millrace group reset-offsets {group} --topic {name} --partition {partition} --shift-by 1` skips it.",
-                    error.message()
+                    "The redrive has stopped at letter {from} of {name}-{partition}, and goes on there the next time. \
+                     `millrace group reset-offsets GROUP --topic TOPIC --partition {partition} --shift-by 1` skips it."
                 );
-                ServiceError::new(error.status(), "REDRIVE_STOPPED", text)
+                let text = fill(&text, &[("GROUP", &group), ("TOPIC", name)]);
+                ServiceError::new(error.status(), "REDRIVE_STOPPED", format!("{}\n  {text}", error.message()))
             })?;
         }
         Ok(from)

@@ -24,6 +24,7 @@ use millrace_pools::Kind;
 use millrace_protocol::crc32c;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::shell::fill;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -276,7 +277,7 @@ async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, re
     if image.membership().supports(Feature::SlowJobs) && !is_bound(topic, id) && !is_described {
         found.push(format!(
             "Retention can delete unfinished jobs, since {QUEUE_NAMES} of topic {name} lacks the queue. Run `millrace \
-             queue alter {id}` as a user who may configure the topic."
+             queue alter GROUP --topic TOPIC` as a user who may configure the topic."
         ));
     }
     let takes_all = |image: &Image| {
@@ -288,7 +289,7 @@ async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, re
     if read.is_empty() && waiting > 0 {
         found.push(format!(
             "The {waiting} record(s) in topic {name} will run as jobs, also those that a deleted queue has finished. \
-             `millrace queue purge {id}` removes them."
+             `millrace queue purge GROUP` removes them."
         ));
     }
     if topic.settings.is_scheduled && is_ordered(&image, id) && (read.is_empty() || !is_ordered(before, id)) {
@@ -305,11 +306,11 @@ async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, re
             found.push(format!(
                 "Workers began before {SHARE_AUTO_OFFSET_RESET} was earliest, so up to {passed} job(s) in topic {name} \
                  were skipped and will never run. To run them, and the finished ones again, stop the workers and run \
-                 `millrace group reset-offsets {id} --topic {name} --to-earliest`."
+                 `millrace group reset-offsets GROUP --topic TOPIC --to-earliest`."
             ));
         }
     }
-    found
+    found.iter().map(|text| fill(text, &[("GROUP", id), ("TOPIC", name)])).collect()
 }
 
 /// Whether the caller may learn if the topic `name` exists.

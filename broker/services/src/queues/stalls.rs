@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use millrace_node::group::{Backlog, DelayCapacity};
 use millrace_types::Timestamp;
+use millrace_types::shell::fill;
 
 use crate::lag::jobs::{PartitionJobs, QueueJobs};
 
 /// A due job that has waited for this many seconds is late.
 const LATE: f64 = 30.0;
 
-const WITHOUT_ORDER: &str = "A queue without order needs far less: `millrace queue alter` with `--set \
+const WITHOUT_ORDER: &str = "A queue without order needs far less: `millrace queue alter GROUP --set \
                              share.ordering=none --force` ends the order.";
 
 /// The facts about a queue that come from the metadata.
@@ -29,6 +30,8 @@ pub(super) struct Facts {
     pub(super) deleted: Vec<String>,
     /// One of its topics that is a mirror.
     pub(super) mirror: Option<String>,
+    /// Its dead-letter topic, if that is a mirror.
+    pub(super) mirrored_letters: Option<String>,
     /// One of its topics whose retention does not spare its jobs.
     pub(super) unbound: Option<String>,
     /// The reason why a dead letter would be refused.
@@ -61,14 +64,16 @@ const OF_QUEUE: [QueueCause; 6] = [no_topic, deleted_topics, mirror, refused_let
 /// Returns one text for each cause that applies, however many partitions have it.
 pub(super) fn problems(facts: &Facts, queue: &QueueJobs) -> Vec<String> {
     let first = |cause: &PartitionCause| {
-        let mut texts = queue.partitions.iter().filter_map(|one| cause(facts, one));
+        let mut texts =
+            queue.partitions.iter().filter_map(|one| Some(fill(&cause(facts, one)?, &[("TOPIC", &one.topic)])));
         let text = texts.next()?;
         Some(match texts.count() {
             0 => text,
             more => format!("{text} {more} more partition(s) have this problem."),
         })
     };
-    OF_PARTITION.iter().filter_map(first).chain(OF_QUEUE.iter().filter_map(|cause| cause(facts, queue))).collect()
+    let all = OF_PARTITION.iter().filter_map(first).chain(OF_QUEUE.iter().filter_map(|cause| cause(facts, queue)));
+    all.map(|text| fill(&text, &[("GROUP", &facts.id)])).collect()
 }
 
 /// The problems that an explanation of the topic shows. They need only the coordinator's counts.
@@ -104,9 +109,8 @@ const fn form(count: i64, one: &'static str, several: &'static str) -> &'static 
 fn no_leader(_: &Facts, it: &PartitionJobs) -> Option<String> {
     it.backlog.is_none().then(|| {
         format!(
-            "{it} has no leader that answers, so its jobs are neither delivered nor counted. `millrace explain {}` \
-             names the cause.",
-            it.topic
+            "{it} has no leader that answers, so its jobs are neither delivered nor counted. `millrace explain \
+             TOPIC` names the cause."
         )
     })
 }
@@ -169,8 +173,7 @@ fn unreadable(_: &Facts, it: &PartitionJobs) -> Option<String> {
     it.backlog.as_ref()?.is_unreadable.then(|| {
         format!(
             "The leader of {it} cannot read the next job: it is corrupt, or has not come from the remote store yet. \
-             If this lasts, `millrace explain {}` names the cause.",
-            it.topic
+             If this lasts, `millrace explain TOPIC` names the cause."
         )
     })
 }
@@ -192,10 +195,9 @@ fn no_worker(facts: &Facts, it: &PartitionJobs) -> Option<String> {
     (waiting > 0 && is_deserted && facts.mirror.is_none()).then(|| {
         format!(
             "{} of {it} {}, and no worker reads it. Start a share consumer in this group, or run \
-             `millrace queue work {} -- COMMAND`.",
+             `millrace queue work GROUP -- COMMAND`.",
             jobs(waiting),
-            form(waiting, "waits", "wait"),
-            facts.id
+            form(waiting, "waits", "wait")
         )
     })
 }
@@ -250,15 +252,14 @@ fn busy_key(_: &Facts, it: &PartitionJobs) -> Option<String> {
     })
 }
 
-fn back_off(facts: &Facts, it: &PartitionJobs) -> Option<String> {
+fn back_off(_: &Facts, it: &PartitionJobs) -> Option<String> {
     let retrying = it.count(|counts| counts.retrying);
     (retrying > 0).then(|| {
         format!(
             "{} of {it} {} for a retry. Once the cause is fixed, `millrace queue \
-             retry {}` ends the back-off.",
+             retry GROUP` ends the back-off.",
             jobs(retrying),
-            form(retrying, "has failed, and waits", "have failed, and wait"),
-            facts.id
+            form(retrying, "has failed, and waits", "have failed, and wait")
         )
     })
 }
@@ -281,28 +282,31 @@ fn busy_workers(facts: &Facts, it: &PartitionJobs) -> Option<String> {
     })
 }
 
-fn no_topic(facts: &Facts, queue: &QueueJobs) -> Option<String> {
-    (queue.partitions.is_empty() && !queue.has_hidden).then(|| {
-        format!(
-            "The queue has no topic: it was deleted, or none was named yet. Run `millrace queue create {} --topic \
-             TOPIC`.",
-            facts.id
-        )
-    })
+fn no_topic(_: &Facts, queue: &QueueJobs) -> Option<String> {
+    let text = "The queue has no topic: it was deleted, or none was named yet. Run `millrace queue create GROUP \
+                --topic TOPIC`.";
+    (queue.partitions.is_empty() && !queue.has_hidden).then(|| text.to_owned())
 }
 
 fn deleted_topics(facts: &Facts, queue: &QueueJobs) -> Option<String> {
-    let (id, name, kept) = (&facts.id, facts.deleted.first()?, &queue.partitions.first()?.topic);
-    Some(format!(
-        "The queue's topic(s) {} were deleted with their jobs. Run `millrace queue create {id} --topic {name}`, or \
-         end this report with `millrace queue alter {id} --topic {kept} --set share.topics={kept}`.",
+    let name = facts.deleted.first()?;
+    let kept: Vec<&str> = queue.partitions.chunk_by(|a, b| a.topic == b.topic).map(|all| &*all[0].topic).collect();
+    let text = format!(
+        "The queue's topic(s) {} were deleted with their jobs. Run `millrace queue create GROUP --topic TOPIC`, or \
+         end this report with `millrace queue alter GROUP --topic KEPT --set share.topics=ALL_KEPT`.",
         facts.deleted.join(", ")
-    ))
+    );
+    Some(fill(&text, &[("TOPIC", name), ("KEPT", kept.first()?), ("ALL_KEPT", &kept.join(","))]))
 }
 
 fn mirror(facts: &Facts, _: &QueueJobs) -> Option<String> {
     let name = facts.mirror.as_ref()?;
-    Some(format!("Topic {name} is a mirror, so its jobs run at the source until `millrace adopt promote {name}`."))
+    // A promotion is refused if it leaves the dead letters behind.
+    let command = match &facts.mirrored_letters {
+        Some(letters) => fill("`millrace adopt promote TOPIC LETTERS`", &[("TOPIC", name), ("LETTERS", letters)]),
+        None => fill("`millrace adopt promote TOPIC`", &[("TOPIC", name)]),
+    };
+    Some(format!("Topic {name} is a mirror, so its jobs run at the source until {command}."))
 }
 
 fn refused_letters(facts: &Facts, queue: &QueueJobs) -> Option<String> {
@@ -311,11 +315,12 @@ fn refused_letters(facts: &Facts, queue: &QueueJobs) -> Option<String> {
 }
 
 fn unbound_topic(facts: &Facts, _: &QueueJobs) -> Option<String> {
-    let (id, name) = (&facts.id, facts.unbound.as_ref()?);
-    Some(format!(
+    let name = facts.unbound.as_ref()?;
+    let text = format!(
         "Retention can delete unfinished jobs of topic {name}, because its queue.names lacks this queue. Its owner \
-         can run `millrace queue alter {id} --topic {name}`."
-    ))
+         can run `millrace queue alter GROUP --topic TOPIC`."
+    );
+    Some(fill(&text, &[("TOPIC", name)]))
 }
 
 fn hidden_topic(_: &Facts, queue: &QueueJobs) -> Option<String> {

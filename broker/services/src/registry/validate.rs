@@ -21,6 +21,7 @@ use millrace_metadata::Topic;
 use millrace_node::registered;
 use millrace_schemas::registry::View;
 use millrace_types::schema::{Part, SchemaUse, Strategy};
+use millrace_types::shell::fill;
 use tokio::sync::{mpsc, oneshot};
 
 use super::follow::catch_up;
@@ -82,7 +83,8 @@ pub(crate) async fn obstacle(caller: &Caller, topic: &Topic) -> Option<(String, 
         let key = format!("confluent.{}.schema.validation", part.name());
         let found = |cause: &str, remedy: &str| {
             let finding = format!("The topic refuses every {}: it has {key}, and {cause}.", part.name());
-            Some((finding, format!("{remedy}, or run `millrace topic alter {} --set {key}=false`.", topic.name)))
+            let advice = format!("{remedy}, or run `millrace topic alter TOPIC --set {key}=false`.");
+            Some((finding, fill(&advice, &[("TOPIC", &topic.name)])))
         };
         let Some(worker) = Worker::of(caller) else {
             return found("the schema registry is off", "Set schema.registry.enable=true");
@@ -97,7 +99,7 @@ pub(crate) async fn obstacle(caller: &Caller, topic: &Topic) -> Option<(String, 
                 Strategy::Topic => format!("the subject {} has no version", part.subject(&topic.name)),
                 Strategy::Record | Strategy::TopicRecord => "no subject fits its strategy".to_owned(),
             };
-            return found(&cause, "Add a schema with `millrace schema register`");
+            return found(&cause, "Add a schema with `millrace schema register SUBJECT FILE`");
         }
     }
     None

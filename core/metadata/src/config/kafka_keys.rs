@@ -15,7 +15,7 @@ const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
 const USERS: &str = "it applies only at the start, to a SASL listener for clients, and without `initial.users.file`";
 const PEERS: &str = "brokers do not log in to each other with SASL: `peer.tls` protects their connections";
-const TLS: &str = "TLS is not Java's here, and has only the `ssl.` keys that `millrace config` lists";
+const TLS: &str = "TLS is not Java's here, and has only the `ssl.` keys that `millrace config check --values` lists";
 const ONE_LISTENER: &str = "only `ssl.` and `sasl.` keys and connections.max.reauth.ms can be set for one listener";
 const COMPACTION: &str = "one log is compacted at a time, on the storage threads and with buffers of a fixed size";
 const CHECKPOINTS: &str = "the write-ahead log always has the offsets of Kafka's checkpoint files";
@@ -93,7 +93,7 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.storage.manager.", PLUGIN),
     ("remote.log.storage.system.enable", "topics can be tiered whenever the broker has a store: see remote.store.url"),
     ("remote.log.", "the store has fixed numbers of threads, and only the two rates max.bytes.per.second"),
-    ("remote.", "tiered storage has only the `remote.` keys that `millrace config` lists"),
+    ("remote.", "tiered storage has only the `remote.` keys that `millrace config check --values` lists"),
     ("replica.fetch.", REPLICATION),
     ("replica.high.watermark.checkpoint.interval.ms", CHECKPOINTS),
     ("replica.socket.", REPLICATION),
@@ -113,7 +113,7 @@ const REASONS: &[(&str, &str)] = &[
         "the broker fetches no token, and checks those of clients by their JWKS, issuer and audience",
     ),
     ("sasl.server.callback.handler.class", "passwords are checked against the metadata log, and tokens against a JWKS"),
-    ("sasl.", "SASL has only the `sasl.` keys that `millrace config` lists"),
+    ("sasl.", "SASL has only the `sasl.` keys that `millrace config check --values` lists"),
     ("security.inter.broker.protocol", "`peer.tls` and `cluster.key.file` protect the connections between brokers"),
     ("security.providers", CLASSES),
     ("share.fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),

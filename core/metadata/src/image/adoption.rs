@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Timestamp, TopicId};
 
 use super::Image;
@@ -54,9 +55,9 @@ impl Image {
         let (name, link) = (&topic.name, &self.link_of(topic).filter(|_| is_done)?.name);
         let text = format!(
             "Topic '{name}' has returned to the source of the link '{link}'. Write there. `millrace adopt recopy \
-             {name}` begins another move."
+             TOPIC` begins another move."
         );
-        Some(ItemError::new(ErrorCode::PolicyViolation, text))
+        Some(ItemError::new(ErrorCode::PolicyViolation, fill(&text, &[("TOPIC", name)])))
     }
 
     /// Tells which imported transactional ids count (rule E17). `None` until a promotion has said so.
@@ -96,14 +97,14 @@ impl Image {
         let text = match self.link_of(topic) {
             Some(link) => format!(
                 "Topic '{name}' is a read-only mirror of the link '{}'. Use the source, or run `millrace adopt promote \
-                 {name}`.",
+                 TOPIC`.",
                 link.name
             ),
             None => format!(
-                "Topic '{name}' is a read-only mirror whose link has ended. Run `millrace adopt promote {name} \
+                "Topic '{name}' is a read-only mirror whose link has ended. Run `millrace adopt promote TOPIC \
                  --accept-loss` to make it writable."
             ),
         };
-        ItemError::new(ErrorCode::PolicyViolation, text)
+        ItemError::new(ErrorCode::PolicyViolation, fill(&text, &[("TOPIC", name)]))
     }
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
+use millrace_types::shell::fill;
 use millrace_types::{Incarnation, START_BITS, Timestamp, TopicId};
 
 use super::Record;
@@ -58,10 +59,11 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
     overrides.extend(values.iter().map(|(_, key, _, held)| ((*key).to_owned(), held.to_string())));
     let former: Vec<String> = values.iter().map(|(_, key, former, _)| format!("{key}={former}")).collect();
     let sentence = format!(
-        "{} keeps all its records until you run `millrace topic alter`. Its last known settings were {}.",
+        "{} keeps all its records. `millrace topic alter TOPIC --set {}` returns to its last known settings.",
         topic.name,
-        former.join(", ")
+        former.join(" --set ")
     );
+    let sentence = fill(&sentence, &[("TOPIC", &topic.name)]);
     Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
 }
 

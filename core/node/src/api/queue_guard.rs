@@ -16,6 +16,7 @@ use millrace_metadata::config::{QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHA
 use millrace_metadata::stakes::{self, Jobs, Place, Stake};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, ConfigResource, Image, ItemError, TopicRef};
 use millrace_types::acl::Operation;
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::access::Resource;
@@ -180,8 +181,8 @@ impl Facts {
 fn refusal(cx: &Context<'_>, stake: &Stake, has_jobs: Option<bool>) -> Option<ItemError> {
     let Stake { queue, harm, .. } = stake;
     let (state, remedy) = match stake.jobs {
-        Jobs::Dead => ("dead", "Send them again or discard them with `millrace queue redrive`"),
-        _ => ("unfinished", "Let them finish, or remove them with `millrace queue purge`"),
+        Jobs::Dead => ("dead", "Send them again or discard them with `millrace queue redrive GROUP`"),
+        _ => ("unfinished", "Let them finish, or remove them with `millrace queue purge GROUP`"),
     };
     let (code, has, remedy) = match has_jobs {
         Some(false) => return None,
@@ -189,7 +190,11 @@ fn refusal(cx: &Context<'_>, stake: &Stake, has_jobs: Option<bool>) -> Option<It
         None => (ErrorCode::RequestTimedOut, "may have", "Its coordinator or a leader does not answer, so try again"),
     };
     let is_visible = cx.allows(Operation::Describe, Resource::Group(queue));
-    let queue = if is_visible { format!("Queue '{queue}'") } else { "A queue".to_owned() };
+    let (queue, remedy) = if is_visible {
+        (format!("Queue '{queue}'"), fill(remedy, &[("GROUP", queue)]))
+    } else {
+        ("A queue".to_owned(), remedy.to_owned())
+    };
     let force = match &stake.guard {
         Some(topic) => format!("{QUEUE_GUARD_ENABLE}=false for topic '{topic}'"),
         None => format!("{SHARE_GUARD_ENABLE}=false for the group"),

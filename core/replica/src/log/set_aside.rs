@@ -87,7 +87,7 @@ impl LogWriter {
             return;
         }
         let file = format!("{SET_ASIDE_DIR}/{}", job.records.file_name());
-        tracing::error!(%partition, from, to, file, "the leader lacks committed records; they are set aside, and `millrace restore` gets them back");
+        tracing::error!(%partition, from, to, file, "the leader lacks committed records; they are set aside, and `millrace restore list DIR` shows them");
         self.setting_aside = None;
         if !self.flushing.is_running() {
             self.release_writes(out);

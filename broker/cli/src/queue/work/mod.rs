@@ -33,6 +33,8 @@ Examples:
 #[command(after_help = AFTER_HELP)]
 pub(super) struct WorkArgs {
     /// Id of the share group.
+    // `--` is taken by the command, so it cannot protect an id that begins with a hyphen.
+    #[arg(allow_hyphen_values = true)]
     group: String,
     /// The command to run for each job, and its arguments.
     #[arg(last = true, required = true)]

@@ -18,13 +18,15 @@ const snippet = (title, noun, text) => h("div", { class: "part" },
 
 /** `topic` is the name of an empty topic, if there is one. */
 export function Welcome({ status, topic }) {
-  const [bootstrap, name] = [bootstrapOf(status), topic ?? "hello"];
+  // The commands would take a name with a leading hyphen for a flag.
+  const usable = topic?.startsWith("-") ? undefined : topic;
+  const [bootstrap, name] = [bootstrapOf(status), usable ?? "hello"];
   // A container usually has one listener for its network and another for its host.
   const configs = read(`brokers/${status.broker_id}`).data?.configs;
   const listeners = configs?.find(({ key }) => key === "advertised.listeners")?.value?.split(",") ?? [];
   const commands = [
     `export MILLRACE_BOOTSTRAP=${bootstrap}`,
-    !topic && `millrace topic create ${name}`,
+    !usable && `millrace topic create ${name}`,
     `echo 'a first record' | millrace produce ${name}`,
     `millrace consume ${name} --from-beginning`,
   ];

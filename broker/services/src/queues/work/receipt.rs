@@ -9,6 +9,7 @@ use millrace_cluster::calls::RoutedCall;
 use millrace_metadata::membership::Feature;
 use millrace_node::group::{LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use crate::caller::Caller;
@@ -46,7 +47,8 @@ impl Receipt {
 }
 
 pub(super) fn no_queue(id: &str) -> ServiceError {
-    ServiceError::missing(ErrorCode::GroupIdNotFound, format!("there is no queue {id}; see `millrace queue create`"))
+    let advice = fill("`millrace queue create GROUP` creates one", &[("GROUP", id)]);
+    ServiceError::missing(ErrorCode::GroupIdNotFound, format!("there is no queue {id}; {advice}"))
 }
 
 /// Records only a refusal in the audit log, which idle workers would otherwise fill.

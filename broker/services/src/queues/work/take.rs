@@ -12,6 +12,7 @@ use std::time::Duration;
 use millrace_metadata::config::{SHARE_ORDERING, SHARE_TOPICS};
 use millrace_node::group::{LeaseCall, LeaseStep};
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 use tokio::sync::Semaphore;
 
@@ -121,7 +122,8 @@ fn readable(caller: &Caller, id: &str, begun: BTreeSet<TopicId>) -> Result<Vec<S
     }
     let readable = topics.iter().filter(|it| caller.may(Operation::Read, ResourceType::Topic, &it.name));
     let Some(first) = readable.clone().chain(&topics).next() else {
-        let text = format!("queue {id} has no topic; `millrace queue create` gives it one");
+        let advice = fill("`millrace queue create GROUP --topic TOPIC` gives it one", &[("GROUP", id)]);
+        let text = format!("queue {id} has no topic; {advice}");
         // Workers end after a 404, but the topic may be created again or restored in a moment.
         let code = ErrorCode::UnknownTopicOrPartition.name();
         return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, &code, text));

@@ -1,0 +1,121 @@
+//! Completes the commands that a message suggests, so that they reach the same cluster or store as this command.
+//!
+//! Brokers word most of these messages, and know neither the address nor the login that the user has given. Variables
+//! of the environment need no repetition, and no flag holds a secret.
+
+use std::sync::OnceLock;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command};
+use millrace_types::shell::{fill, rewrite, word};
+
+/// The shared flags that choose the cluster. The others concern one command only.
+const ADDRESSES: [&str; 2] = ["bootstrap", "admin"];
+
+/// The headings of the help whose flags are all repeated.
+const HEADINGS: [&str; 2] = ["Security", "Store"];
+
+/// The placeholders that an argument of this command fills, if it has exactly one value.
+const OPERANDS: [(&str, &str); 5] =
+    [("TOPIC", "topic"), ("TOPIC", "topics"), ("GROUP", "group"), ("GROUP", "groups"), ("URL", "url")];
+
+/// The command line of this process.
+struct Line {
+    program: fn() -> Command,
+    matches: ArgMatches,
+}
+
+type Lookup = Box<dyn Fn() -> Option<String> + Send + Sync>;
+
+static LINE: OnceLock<Line> = OnceLock::new();
+static LOOKUP: OnceLock<Lookup> = OnceLock::new();
+
+pub(super) fn remember(program: fn() -> Command, matches: ArgMatches) {
+    LINE.get_or_init(|| Line { program, matches });
+}
+
+/// Keeps a way to learn a Kafka address of the cluster, for a suggested command that takes no `--admin`.
+pub(super) fn remember_lookup(lookup: impl Fn() -> Option<String> + Send + Sync + 'static) {
+    LOOKUP.get_or_init(|| Box::new(lookup));
+}
+
+/// Returns `message` with this command's operands and flags in the commands that it suggests.
+pub(super) fn complete(message: String) -> String {
+    let Some(line) = LINE.get().filter(|_| message.contains('`')) else { return message };
+    let mut program = (line.program)();
+    program.build();
+    let (mut own, mut matches) = (&program, &line.matches);
+    while let Some((inner, of_inner)) =
+        matches.subcommand().and_then(|(name, of)| Some((own.find_subcommand(name)?, of)))
+    {
+        (own, matches) = (inner, of_inner);
+    }
+    let given: Vec<(&Arg, Vec<&str>)> =
+        own.get_arguments().filter_map(|arg| Some((arg, values(matches, arg)?))).collect();
+    let operand = |(placeholder, id): (&'static str, &str)| {
+        let (_, values) = given.iter().find(|(arg, values)| arg.get_id() == id && values.len() == 1)?;
+        Some((placeholder, *values.first()?))
+    };
+    let operands: Vec<_> = OPERANDS.into_iter().filter_map(operand).collect();
+    rewrite(&fill(&message, &operands), |words| {
+        if !is_only_named(&program, words) {
+            let end = words.iter().position(|one| one == "--").unwrap_or(words.len());
+            let flags = flags_for(&program, words, &given);
+            words.splice(end..end, flags);
+        }
+    })
+}
+
+fn values<'a>(matches: &'a ArgMatches, arg: &Arg) -> Option<Vec<&'a str>> {
+    let id = arg.get_id().as_str();
+    let values = matches.try_get_raw(id).ok()??;
+    (matches.value_source(id)? == ValueSource::CommandLine).then(|| values.filter_map(|one| one.to_str()).collect())
+}
+
+/// Whether the message only names a command, and leaves its arguments to the reader.
+fn is_only_named(program: &Command, words: &[String]) -> bool {
+    let line = std::iter::once(program.get_name()).chain(words.iter().map(String::as_str));
+    program.clone().try_get_matches_from(line).is_err_and(|error| error.kind() != ErrorKind::ValueValidation)
+}
+
+/// Returns those of the `given` flags that the command `words` takes in the same sense, and lacks.
+fn flags_for(program: &Command, words: &[String], given: &[(&Arg, Vec<&str>)]) -> Vec<String> {
+    let (mut target, mut names) = (program, words.iter());
+    while let Some(inner) = names.next().and_then(|name| target.find_subcommand(name)) {
+        target = inner;
+    }
+    let takes = |id: &str, like: &Arg| {
+        let same = target.get_arguments().find(|one| one.get_id() == id)?;
+        let flag = format!("--{}", same.get_long()?);
+        (same.get_help_heading()? == like.get_help_heading()? && !words.contains(&flag)).then_some(flag)
+    };
+    let has_bootstrap = given.iter().any(|(arg, _)| arg.get_id() == "bootstrap");
+    let mut flags = Vec::new();
+    for (arg, values) in given {
+        let id = arg.get_id().as_str();
+        if !ADDRESSES.contains(&id) && !arg.get_help_heading().is_some_and(|heading| HEADINGS.contains(&heading)) {
+            continue;
+        }
+        match takes(id, arg) {
+            Some(flag) if !arg.get_action().takes_values() => flags.push(flag),
+            Some(flag) if arg.get_value_delimiter().is_some() => flags.push(with_value(&flag, &values.join(","))),
+            Some(flag) => flags.extend(values.iter().map(|value| with_value(&flag, value))),
+            None if id == "admin" && !has_bootstrap => {
+                flags.extend(takes("bootstrap", arg).map(|flag| with_value(&flag, bootstrap())));
+            }
+            None => {}
+        }
+    }
+    flags
+}
+
+fn with_value(flag: &str, value: &str) -> String {
+    format!("{flag}{}{}", if value.starts_with('-') { '=' } else { ' ' }, word(value))
+}
+
+/// Without an address, the command would reach whichever cluster runs on this machine.
+fn bootstrap() -> &'static str {
+    static FOUND: OnceLock<Option<String>> = OnceLock::new();
+    FOUND.get_or_init(|| LOOKUP.get()?()).as_deref().unwrap_or("HOST:PORT")
+}
