@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use millrace_metadata::{AlterReassignments, Command, CommandResult, ReassignPartition};
+use millrace_metadata::{AlterReassignments, Command, CommandResult, LeaderRacks, ReassignPartition};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,8 @@ pub fn move_partition(caller: Caller, name: String, number: i32, wanted: Partiti
             return refused("its replica is not in sync");
         } else if image.membership().operation_of(leader).is_some() {
             return refused("it is drained or leaves");
+        } else if LeaderRacks::of(&image).passes_over(known, leader) {
+            return refused("its rack is not in leader.preferred.racks");
         }
         // The cluster returns each partition to its preferred leader, so the order of the replicas changes first.
         let others = known.target_replicas().iter().filter(|id| **id != leader);

@@ -2,7 +2,7 @@
 //! nothing.
 
 use millrace_cluster::Directory;
-use millrace_metadata::{Assignment, Topic};
+use millrace_metadata::{Assignment, LeaderRacks, Topic};
 use millrace_replica::PartitionView;
 use millrace_types::TopicPartition;
 
@@ -37,16 +37,16 @@ impl PartitionCounts {
     pub fn of(directory: &Directory) -> Self {
         let image = directory.image();
         let mut counts = Self::default();
+        let racks = LeaderRacks::of(&image);
         for topic in image.topics() {
-            for (number, assignment) in (0..).zip(&topic.partitions) {
+            for ((number, assignment), preferred) in (0..).zip(&topic.partitions).zip(racks.leaders(topic)) {
                 let at = TopicPartition::new(topic.id, number);
                 counts.reassigning += usize::from(assignment.reassignment.is_some());
                 let led = directory.partition(&at).filter(|view| view.leader_epoch().is_some());
                 if let Some(view) = led {
                     counts.count_led(topic, number, assignment, &view);
                 } else {
-                    let prefers = assignment.target_replicas().first().copied() == image.local().broker;
-                    counts.led_elsewhere += usize::from(prefers);
+                    counts.led_elsewhere += usize::from(preferred == image.local().broker);
                     counts.leaderless += usize::from(directory.leader(&at).is_none());
                 }
             }

@@ -4,11 +4,15 @@
 //! replica has been an in-sync follower for a while, it asks the current leader to hand over. All brokers derive the
 //! same preferred leader from the assignment, so they need no coordination
 //! (`docs/design/replication.md#how-clients-find-the-leader`).
+//!
+//! `leader.preferred.racks` can prefer another replica ([`LeaderRacks`]). While that one is drained or out of sync, the
+//! next replica in these racks asks in its place, but only a leader outside them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use millrace_metadata::Image;
+use millrace_metadata::{Assignment, Image, LeaderRacks};
+use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::codec::LeadersMessage;
@@ -57,7 +61,7 @@ impl Balance {
         let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
         self.next = Instant::NEVER;
         let image = directory.image();
-        if image.membership().operation_of(self.me).is_some() || directory.vitals().drained() == Some(self.me) {
+        if is_drained(directory, &image, self.me) {
             // This broker is being drained or is leaving. Request no leadership, because the broker would have to give
             // it away again at once.
             self.queued.clear();
@@ -71,7 +75,7 @@ impl Balance {
             let Some(leader) = self.other_leader(directory, partition) else { continue };
             if !leader.in_sync.contains(&self.me) {
                 self.queued.clear();
-            } else if self.is_preferred(&image, partition) {
+            } else if self.is_candidate(&image, partition) {
                 out.push(self.request_transfer(partition, &leader));
             }
         }
@@ -85,8 +89,9 @@ impl Balance {
         let (image, me) = (directory.image(), self.me);
         let hosted = || image.topics().flat_map(|topic| topic.partitions_on(me));
         let is_in_sync = |partition| Some(self.other_leader(directory, partition)?.in_sync.contains(&me));
-        let eligible: Vec<_> = hosted()
-            .filter(|partition| self.is_preferred(&image, *partition) && is_in_sync(*partition) == Some(true))
+        let eligible: Vec<_> = self
+            .wanted(directory, &image)
+            .into_iter()
             .map(|partition| (partition, self.since.get(&partition).copied().unwrap_or(now)))
             .collect();
         let due = eligible.iter().filter(|(_, since)| since.after(delay) <= now).map(|(partition, _)| *partition);
@@ -98,9 +103,31 @@ impl Balance {
         self.since = eligible.into_iter().collect();
     }
 
-    fn is_preferred(&self, image: &Image, partition: TopicPartition) -> bool {
-        let assignment = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
-        assignment.and_then(|assignment| assignment.target_replicas().first()) == Some(&self.me)
+    /// Whether this broker is still the first replica of a queued partition, or one in the preferred racks.
+    fn is_candidate(&self, image: &Image, partition: TopicPartition) -> bool {
+        let known = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
+        known.is_some_and(|known| {
+            known.target_replicas().first() == Some(&self.me)
+                || LeaderRacks::of(image).replicas(known).any(|id| id == self.me)
+        })
+    }
+
+    /// The partitions that this broker should lead, and of which it is an in-sync follower.
+    fn wanted(&self, directory: &Directory, image: &Image) -> Vec<TopicPartition> {
+        let (racks, mut wanted) = (LeaderRacks::of(image), Vec::new());
+        let should_lead = |partition, known: &Assignment, preferred: Option<BrokerId>| {
+            let may_lead = preferred == Some(self.me) || (racks.has(self.me) && known.has_replica(self.me));
+            let leader = may_lead.then(|| self.other_leader(directory, partition))??;
+            let stand_ins = racks.replicas(known).filter(|_| !racks.has(leader.broker));
+            let is_able = |id: &BrokerId| leader.in_sync.contains(id) && !is_drained(directory, image, *id);
+            preferred.into_iter().chain(stand_ins).find(is_able).filter(|id| *id == self.me).map(|_| partition)
+        };
+        for topic in image.topics() {
+            for ((number, known), preferred) in (0..).zip(&topic.partitions).zip(racks.leaders(topic)) {
+                wanted.extend(should_lead(TopicPartition::new(topic.id, number), known, preferred));
+            }
+        }
+        wanted
     }
 
     fn other_leader(&self, directory: &Directory, partition: TopicPartition) -> Option<Leader> {
@@ -112,4 +139,18 @@ impl Balance {
         let message = LeadersMessage::Transfer { partition, to: self.me }.encode();
         LeadersEffect::Send { to: leader.broker, message }
     }
+}
+
+/// Whether `broker` should lead nothing, since it is drained or leaves.
+fn is_drained(directory: &Directory, image: &Image, broker: BrokerId) -> bool {
+    image.membership().operation_of(broker).is_some() || directory.vitals().drained() == Some(broker)
+}
+
+/// Whether a handover from `me` to `to` would take a leadership out of `leader.preferred.racks`. A broker of an earlier
+/// release knows no such racks, and would take its partitions back again and again.
+#[mutation(LeaveRacks => false)]
+pub(super) fn leaves_racks(image: &Image, partition: TopicPartition, me: BrokerId, to: BrokerId) -> bool {
+    let racks = LeaderRacks::of(image);
+    let known = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
+    racks.has(me) && known.is_some_and(|known| racks.passes_over(known, to))
 }

@@ -10,7 +10,7 @@ use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::{Core, ReplyTo};
 use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, Now, TopicPartition};
 
-use super::balance::Balance;
+use super::balance::{Balance, leaves_racks};
 use super::codec::{Entry, LeadersMessage};
 use super::elections::Elections;
 use super::event::{LeadersEffect, LeadersEvent};
@@ -171,6 +171,8 @@ impl Leaders {
                     self.forget_left();
                 }
             }
+            Ok(LeadersMessage::Transfer { partition, to })
+                if leaves_racks(&self.directory.image(), partition, self.me, to) => {}
             Ok(LeadersMessage::Transfer { partition, to }) => self.transfer(partition, to, out),
             Err(error) => tracing::warn!(%broker, %error, "dropped a malformed message about leaders"),
         }

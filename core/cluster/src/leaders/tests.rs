@@ -1,6 +1,7 @@
 //! Tests of the leader tables of several brokers: session losses, forwarded elections, and convergence.
 
 mod fleet;
+mod racks;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use millrace_metadata::LeaderRacks;
 use millrace_metadata::membership::OperationKind;
 use millrace_raft::ReplicaKey;
 use millrace_types::{Instant, TopicPartition};
@@ -98,13 +99,19 @@ impl Handovers {
     }
 
     /// Chooses the next leader: the first in-sync replica of the target assignment whose broker is neither drained nor
-    /// leaving. `None` if there is none, or if this broker does not lead.
+    /// leaving. Those in `leader.preferred.racks` come first. `None` if there is none, or if this broker does not lead.
     fn successor(&self, context: OperationContext<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
         let view = context.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
         let (in_sync, (_, known)) = (view.in_sync_brokers(), context.find(partition)?);
-        let wanted = known.target_replicas().iter().take(if self.goal == HandoverScope::All { usize::MAX } else { 1 });
+        let (racks, mut wanted) = (LeaderRacks::of(context.image), known.target_replicas().to_vec());
+        if self.goal == HandoverScope::Preferred {
+            // If the racks prefer another replica than the first, that one asks by itself.
+            wanted.truncate(1);
+            wanted.retain(|id| !racks.passes_over(known, *id));
+        }
+        wanted.sort_by_key(|id| !racks.has(*id));
         let degraded = context.directory.vitals().drained();
-        let mut able = wanted.filter(|id| **id != context.me && Some(**id) != degraded && in_sync.contains(id));
+        let mut able = wanted.iter().filter(|id| **id != context.me && Some(**id) != degraded && in_sync.contains(id));
         let broker = context.image.broker(*able.find(|id| context.image.membership().operation_of(**id).is_none())?)?;
         Some(ReplicaKey { broker: broker.id, directory: broker.directory })
     }

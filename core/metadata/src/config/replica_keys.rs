@@ -12,9 +12,18 @@ keys! {
     /// Every broker key of replication, sorted by name.
     REPLICA_KEYS: BrokerKey;
 
+    AUTO_REBALANCE_BYTES_PER_SECOND: i64 = dynamic("auto.rebalance.bytes.per.second", long(65_536, 20_971_520),
+        "The rate of the next automatic rebalance. It leaves out partitions that are written at more than a quarter of this.")
+        .unit(Unit::Bytes);
+    AUTO_REBALANCE_DELAY_MS: i64 = dynamic("auto.rebalance.delay.ms", long(1_000, 300_000),
+        "How long the cluster must be undisturbed and uneven before an automatic rebalance begins.").unit(Unit::Millis);
+    AUTO_REBALANCE_ENABLE: bool = dynamic("auto.rebalance.enable", Kind::Boolean(false),
+        "Whether the cluster moves replicas by itself when its disks are unevenly full, as after a broker has joined.");
     FOLLOWER_REPLICATION_THROTTLED_RATE: i64 = dynamic("follower.replication.throttled.rate", long(0, i64::MAX),
         "The rate at which a broker receives the new replicas that follower.replication.throttled.replicas names.")
         .unit(Unit::Bytes);
+    LEADER_PREFERRED_RACKS: Vec<String> = dynamic("leader.preferred.racks", Kind::List("", Valid::Any),
+        "The racks whose replicas are the preferred leaders. Case and order do not matter. Empty for no preference.");
     LEADER_REPLICATION_THROTTLED_RATE: i64 = dynamic("leader.replication.throttled.rate", long(0, i64::MAX),
         "The rate at which a broker sends the moving partitions that leader.replication.throttled.replicas names.")
         .unit(Unit::Bytes);

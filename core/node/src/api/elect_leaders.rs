@@ -1,6 +1,6 @@
 //! `ElectLeaders` (key 43): requests preferred or unclean leader elections (KIP-460).
 //!
-//! The preferred leader is the first replica of the assignment. Every broker can serve the request, because
+//! [`LeaderRacks`] names the preferred leader, usually the first replica. Every broker can serve the request, because
 //! [`millrace_cluster::leaders`] can ask a leader on any broker to hand over its leadership.
 //!
 //! Unclean elections are never carried out on a client's request. While a majority of the replicas is available, they
@@ -23,9 +23,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::elect_leaders_response::PartitionResult;
 use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::{Image, Topic};
+use millrace_metadata::{Image, LeaderRacks, Topic};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 use self::waiting::PendingElections;
 use super::access::Resource;
@@ -92,10 +92,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Handles a request for all partitions. As in Kafka, partitions that need no election are left out of the response.
 fn all(cx: &mut Context<'_>, image: &Image, election: Election, electing: &mut PendingElections) {
+    let racks = LeaderRacks::of(image);
     for topic in image.topics() {
+        let leaders = racks.leaders(topic);
         electing.topic(TopicName(StrBytes::from_string(topic.name.to_string())));
         for number in 0..topic.partition_count() {
-            let outcome = elect(cx, topic, number, election, electing.deadline);
+            let outcome = elect(cx, topic, &leaders, number, election, electing.deadline);
             if outcome != Outcome::Known(ErrorCode::ElectionNotNeeded) {
                 electing.push(partition(number, election, outcome), outcome);
             }
@@ -112,20 +114,28 @@ fn named(
     electing: &mut PendingElections,
 ) {
     let topic = lookup::topic_by_name(image, &name);
+    let leaders = topic.map(|topic| LeaderRacks::of(image).leaders(topic)).unwrap_or_default();
     electing.topic(name.clone());
     for number in numbers {
         let (kind, outcome) = match (election, topic) {
             (Err(error), _) | (_, Err(error)) => (Election::Preferred, Outcome::Known(error)),
-            (Ok(election), Ok(topic)) => (election, elect(cx, topic, number, election, electing.deadline)),
+            (Ok(election), Ok(topic)) => (election, elect(cx, topic, &leaders, number, election, electing.deadline)),
         };
         electing.push(partition(number, kind, outcome), outcome);
     }
 }
 
 /// Asks the partition's leader to hand over to the preferred replica. Returns an error code instead if the election is
-/// unnecessary or impossible. An unclean election always gets an error code.
-fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, deadline: Instant) -> Outcome {
-    let Some(assignment) = topic.assignment(number) else {
+/// unnecessary or impossible. An unclean election always gets an error code. `leaders` has the topic's preferred ones.
+fn elect(
+    cx: &mut Context<'_>,
+    topic: &Topic,
+    leaders: &[Option<BrokerId>],
+    number: i32,
+    election: Election,
+    deadline: Instant,
+) -> Outcome {
+    let Some(preferred) = usize::try_from(number).ok().and_then(|at| leaders.get(at)) else {
         return Outcome::Known(ErrorCode::UnknownTopicOrPartition);
     };
     let at = TopicPartition::new(topic.id, number);
@@ -135,7 +145,7 @@ fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, d
             if leader.is_some() { ErrorCode::ElectionNotNeeded } else { ErrorCode::EligibleLeadersNotAvailable };
         return Outcome::Known(error);
     }
-    match (leader, assignment.target_replicas().first().copied()) {
+    match (leader, *preferred) {
         (Some(leader), Some(preferred)) if leader.broker == preferred => Outcome::Known(ErrorCode::ElectionNotNeeded),
         (Some(leader), Some(to)) if leader.in_sync.contains(&to) && cx.directory.is_reachable(to) => {
             Outcome::Asked(cx.call(Call::Elect { partition: at, to, deadline }))
