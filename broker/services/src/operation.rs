@@ -116,6 +116,9 @@ pub struct Operation {
     pub with: Option<i32>,
     /// For `rebalance`: the least number of replicas that it gives each partition.
     pub replicas: Option<u16>,
+    /// For `rebalance`: whether the cluster has begun it by itself, because of `auto.rebalance.enable`.
+    #[serde(default)]
+    pub automatic: bool,
     /// For `decommission`: whether partitions may lose a replica.
     pub reduce_replicas: bool,
     /// The most bytes per second that it copies; `null` for `replica.catch.up.bytes.per.second`.
@@ -164,6 +167,7 @@ impl Operation {
             OperationKind::Drain { .. } => (Kind::Drain, None, None, false),
             OperationKind::Decommission { reduce_replicas, .. } => (Kind::Decommission, None, None, reduce_replicas),
             OperationKind::Replace { new, .. } => (Kind::Replace, Some(new.0), None, false),
+            OperationKind::AUTOMATIC_REBALANCE => (Kind::Rebalance, None, None, false),
             OperationKind::Rebalance { replicas } => (Kind::Rebalance, None, replicas, false),
             OperationKind::Heal { .. } => (Kind::Heal, None, None, false),
         };
@@ -173,6 +177,7 @@ impl Operation {
             broker: logged.kind.subject().map(|broker| broker.0),
             with,
             replicas,
+            automatic: logged.kind.is_automatic_rebalance(),
             reduce_replicas,
             bytes_per_second: logged.bytes_per_second,
             state,

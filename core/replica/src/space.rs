@@ -48,6 +48,8 @@ struct SpaceUsage {
     free: u64,
     /// `replica.move.reserve.bytes`; `None` selects a reserve by the size of the disk.
     reserve: Option<u64>,
+    /// `max.log.bytes`.
+    limit: Option<u64>,
     copies: BTreeMap<TopicPartition, Demand>,
     /// The sum of the claims in `copies`.
     claimed: u64,
@@ -81,6 +83,8 @@ pub struct SpaceReport {
     pub waiting: u64,
     /// The first of these copies, with the bytes that each lacks.
     pub named: Vec<(TopicPartition, u64)>,
+    /// The size of the disk, or `max.log.bytes` if that is less; 0 from a release that does not report it.
+    pub capacity: u64,
 }
 
 impl SpaceUsage {
@@ -174,6 +178,11 @@ impl DiskSpace {
         self.lock().reserve = bytes;
     }
 
+    /// Sets the bytes that all logs may take, if the operator has limited them.
+    pub fn set_limit(&self, bytes: Option<u64>) {
+        self.lock().limit = bytes;
+    }
+
     /// Bytes of the disk in total; `None` before the first refresh.
     #[must_use]
     pub fn total(&self) -> Option<u64> {
@@ -194,6 +203,7 @@ impl DiskSpace {
         (stats.total > 0).then(|| SpaceReport {
             room: stats.room(),
             reserve: stats.reserve(),
+            capacity: stats.total.min(stats.limit.unwrap_or(u64::MAX)),
             waiting: stats.waiting.len() as u64,
             named: stats.waiting.iter().take(MAX_NAMED).map(|(partition, bytes)| (*partition, *bytes)).collect(),
         })

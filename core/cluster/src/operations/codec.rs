@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use millrace_replica::SpaceReport;
 use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
-use millrace_types::{BrokerId, TopicPartition, fields, layout};
+use millrace_types::{BrokerId, TopicPartition, layout};
 
 use crate::directory::Progress;
 use crate::sessions::{Subsystem, SubsystemMessage};
@@ -65,9 +65,10 @@ impl Message {
         match self {
             Self::Ask { token, partitions } => out.put(&Self::ASK).put(token).put(partitions),
             Self::Sizes { token, sizes, space } => {
-                let has_skipped = space.is_some() && sizes.iter().any(|size| size.skipped > 0);
+                let capacity = space.as_ref().map(|space| &space.capacity).filter(|bytes| **bytes > 0);
+                let has_skipped = capacity.is_some() || (space.is_some() && sizes.iter().any(|size| size.skipped > 0));
                 let skipped = sizes.iter().filter(|_| has_skipped).map(|size| &size.skipped);
-                out.put(&Self::SIZES).put(token).put(sizes).all(space).all(skipped)
+                out.put(&Self::SIZES).put(token).put(sizes).all(space).all(skipped).all(capacity)
             }
             Self::Progress { operation, progress } => out.put(&Self::PROGRESS).put(operation).put(progress),
             Self::Unreachable(brokers) => out.put(&Self::UNREACHABLE).put(brokers),
@@ -86,9 +87,10 @@ impl Message {
             Self::ASK => Self::Ask { token: from.get("token")?, partitions: from.get("partitions")? },
             Self::SIZES => {
                 let (token, mut sizes) = (from.get("token")?, from.get::<Vec<Size>>("sizes")?);
-                let space = from.get("space").ok();
+                let space: Option<SpaceReport> = from.get("space").ok();
                 sizes.iter_mut().for_each(|size| size.skipped = from.get("skipped").unwrap_or(0));
-                Self::Sizes { token, sizes, space }
+                let capacity = from.get("capacity").unwrap_or(0);
+                Self::Sizes { token, sizes, space: space.map(|space| SpaceReport { capacity, ..space }) }
             }
             Self::PROGRESS => Self::Progress { operation: from.get("operation")?, progress: from.get("progress")? },
             Self::UNREACHABLE => Self::Unreachable(from.get("brokers")?),
@@ -109,7 +111,15 @@ impl Format for OperationsFormat {
     const MAX_ITEMS: usize = MAX_ENTRIES;
 }
 
-fields!(OperationsFormat, SpaceReport { room, reserve, waiting, named });
+layout!(
+    OperationsFormat,
+    SpaceReport,
+    |space, out| out.put(&space.room).put(&space.reserve).put(&space.waiting).put(&space.named),
+    |from, name| {
+        let (room, reserve) = from.get(name)?;
+        Ok(Self { room, reserve, waiting: from.get(name)?, named: from.get(name)?, capacity: 0 })
+    }
+);
 layout!(OperationsFormat, Duration, |time, out| out.put(&millis(*time)), |from, name| {
     from.get(name).map(Self::from_millis)
 });

@@ -11,6 +11,7 @@ use millrace_metadata::moves::moving;
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
 
+use super::automatic::Automatic;
 use super::codec::Message;
 use super::context::OperationContext;
 use super::copies::{COPIES_TOKEN, Copies};
@@ -24,7 +25,7 @@ use super::survey::{Survey, measure};
 use crate::directory::{Directory, Progress};
 
 /// Executes operations, and starts the replacement of lost brokers. It sets no timer and sends nothing while there is
-/// no operation, no broker is unreachable, and this broker copies no partition.
+/// no operation, no broker is unreachable, this broker copies no partition, and `auto.rebalance.enable` is off.
 #[derive(Debug)]
 pub struct Operations {
     me: BrokerId,
@@ -43,6 +44,7 @@ pub struct Operations {
 #[derive(Debug, Default)]
 struct Parts {
     lost: LostBrokers,
+    automatic: Automatic,
     copies: Copies,
     handovers: Option<Handovers>,
     /// Whether a rebalance has just ended, so that leaderships must now go to the preferred leaders.
@@ -83,7 +85,7 @@ impl Operations {
         for one in membership.ended.iter().filter(|one| before.contains_key(&one.operation.number)) {
             let Operation { number, kind, .. } = one.operation;
             tracing::info!(operation = number, aim = %kind, outcome = ?one.ended, "an operation has ended");
-            let is_rebalance = matches!(kind, OperationKind::Rebalance { .. });
+            let is_rebalance = matches!(kind, OperationKind::Rebalance { .. }) && !kind.is_automatic_rebalance();
             self.parts.is_rebalanced |= is_rebalance && one.ended == Ended::Done && self.settings.prefers_leaders;
         }
         self.directory.observed().retain_progress(|number| membership.operations.contains_key(&number));
@@ -103,6 +105,7 @@ impl Parts {
         self.lost.follow(context);
         let mut deadline =
             self.lost.advance(context, out).min(self.hand_over(context, out)).min(self.copies.advance(context, out));
+        deadline = deadline.min(self.automatic.advance(context, out));
         let mut executed = Vec::new();
         for operation in membership.operations.values() {
             match operation.kind {
@@ -121,6 +124,7 @@ impl Parts {
                     context.directory.observed().set_progress(operation.number, none);
                 }
                 OperationKind::Drain { .. } => {}
+                OperationKind::AUTOMATIC_REBALANCE if self.automatic.is_halted() => {}
                 _ => executed.extend((executor(context, operation) == Some(context.me)).then_some(operation)),
             }
         }
@@ -198,6 +202,8 @@ impl Parts {
                     sizes.iter().for_each(|size| context.directory.space().set_size(size.partition, size.tail()));
                 } else if !self.executions.is_empty() {
                     self.survey.note_sizes(context, from, token, &sizes);
+                } else {
+                    return expiry.min(self.automatic.note_sizes(context, from, token, &sizes));
                 }
                 return expiry.min(self.survey.deadline());
             }

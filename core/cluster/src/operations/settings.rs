@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use millrace_metadata::Image;
 use millrace_metadata::config::{
-    AUTO_LEADER_REBALANCE_ENABLE, BROKER_LOST_TIMEOUT_MS, BrokerKey, REPLICA_CATCH_UP_BYTES_PER_SECOND,
+    AUTO_LEADER_REBALANCE_ENABLE, AUTO_REBALANCE_BYTES_PER_SECOND, AUTO_REBALANCE_DELAY_MS, AUTO_REBALANCE_ENABLE,
+    BROKER_LOST_TIMEOUT_MS, BrokerKey, REPLICA_CATCH_UP_BYTES_PER_SECOND,
 };
 
 /// The value of `receiver_timeout` if `broker.lost.timeout.ms` turns the replacement of lost brokers off.
@@ -29,6 +30,10 @@ pub(super) struct OperationSettings {
     pub(super) bytes_per_second: u64,
     /// `auto.leader.rebalance.enable`: whether leaderships go to the preferred leaders when a rebalance ends.
     pub(super) prefers_leaders: bool,
+    /// `auto.rebalance.delay.ms`; `None` without `auto.rebalance.enable`.
+    pub(super) automatic_delay: Option<Duration>,
+    /// `auto.rebalance.bytes.per.second`.
+    pub(super) automatic_rate: Option<u64>,
 }
 
 impl OperationSettings {
@@ -46,6 +51,10 @@ impl OperationSettings {
             rate_window: Duration::from_secs(1),
             bytes_per_second: number(REPLICA_CATCH_UP_BYTES_PER_SECOND).unwrap_or(1).max(1),
             prefers_leaders: config.get(AUTO_LEADER_REBALANCE_ENABLE),
+            automatic_delay: number(AUTO_REBALANCE_DELAY_MS)
+                .filter(|_| config.get(AUTO_REBALANCE_ENABLE))
+                .map(Duration::from_millis),
+            automatic_rate: number(AUTO_REBALANCE_BYTES_PER_SECOND),
         }
     }
 }

@@ -119,6 +119,7 @@ impl Survey {
         let mut space = Space::default();
         for (id, report) in context.reachable().filter_map(|id| Some((id, context.directory.space_of(id)?))) {
             space.rooms.insert(id, report.room);
+            space.capacities.extend((report.capacity > 0).then_some((id, report.capacity)));
             space.waiting.extend(report.named.into_iter().map(|(partition, bytes)| ((partition, id), bytes)));
         }
         for (_, id, bytes) in &self.promised {
@@ -181,6 +182,13 @@ impl Survey {
         }
         (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), context.now.after(PAGE_TIMEOUT));
         self.token += 1;
+        // A plan needs the size of each disk, also from a broker that leads nothing.
+        for to in context.reachable().filter(|id| *id != context.me && context.directory.space_of(*id).is_none()) {
+            if walk.awaited.insert(to) {
+                let message = Message::Ask { token: self.token, partitions: Vec::new() }.encode();
+                out.push(OperationsEffect::Send { to, message });
+            }
+        }
         self.ask(context, self.token, page, out);
     }
 

@@ -46,7 +46,8 @@ pub enum OperationKind {
     },
     /// Replicas are spread evenly over the brokers.
     Rebalance {
-        /// If set, partitions with fewer replicas than this are raised to this number.
+        /// If set, partitions with fewer replicas than this are raised to this number. For 0, see
+        /// [`OperationKind::AUTOMATIC_REBALANCE`].
         replicas: Option<u16>,
     },
     /// A lost broker is decommissioned, unless it returns first.
@@ -60,6 +61,16 @@ pub enum OperationKind {
 }
 
 impl OperationKind {
+    /// The rebalance that the cluster begins by itself (membership P11). No request can ask for 0 replicas, and
+    /// earlier releases read this as an ordinary rebalance. So the mark needs no new format.
+    pub const AUTOMATIC_REBALANCE: Self = Self::Rebalance { replicas: Some(0) };
+
+    /// Whether this is [`Self::AUTOMATIC_REBALANCE`].
+    #[must_use]
+    pub const fn is_automatic_rebalance(self) -> bool {
+        matches!(self, Self::AUTOMATIC_REBALANCE)
+    }
+
     /// The broker that the operation is about.
     #[must_use]
     pub const fn subject(self) -> Option<BrokerId> {
@@ -97,6 +108,7 @@ impl fmt::Display for OperationKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (*self, self.subject()) {
             (Self::Replace { old, new }, _) => write!(f, "replace broker {old} with broker {new}"),
+            (Self::AUTOMATIC_REBALANCE, _) => f.write_str("automatic rebalance"),
             (Self::Rebalance { replicas: Some(count) }, _) => write!(f, "rebalance to {count} replicas"),
             (kind, Some(broker)) => write!(f, "{} broker {broker}", kind.name()),
             (kind, None) => f.write_str(kind.name()),

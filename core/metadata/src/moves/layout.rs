@@ -44,6 +44,30 @@ impl Load {
     }
 }
 
+/// The change that a plan makes to the bytes of one broker. Each replica counts with [`REPLICA_BYTES`] more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shift {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its bytes now.
+    pub before: u64,
+    /// Its bytes after the moves.
+    pub after: u64,
+    /// Its bytes if all disks were equally full.
+    pub fair: u64,
+}
+
+impl Shift {
+    /// Whether the broker gains or loses at least `percent` of its fair bytes. A few empty partitions count only for a
+    /// broker without any, since short-lived topics would otherwise keep a small cluster moving.
+    #[must_use]
+    #[mutation(RebalanceForLittle => true)]
+    pub fn reaches(&self, percent: u64) -> bool {
+        let bytes = self.before.abs_diff(self.after);
+        bytes >= self.fair / 100 * percent && (bytes >= 4 * REPLICA_BYTES || self.before == 0)
+    }
+}
+
 /// A registered broker.
 #[derive(Debug)]
 pub(super) struct Host {
@@ -55,6 +79,8 @@ pub(super) struct Host {
     /// unreachable.
     pub(super) is_open: bool,
     pub(super) load: Load,
+    /// The size of its disk, as a multiple of the mean size of the brokers that may get replicas.
+    pub(super) weight: f64,
     /// The bytes that the broker's disk can take beside the replicas that are planned onto it and fit.
     pub(super) room: u64,
     /// The number of partitions that have this broker as their preferred leader.
@@ -90,6 +116,10 @@ pub(super) struct Layout {
     /// The brokers, by id.
     pub(super) hosts: Vec<Host>,
     pub(super) items: Vec<Item>,
+    /// Whether levelling moves a replica only to a broker that has room for it now.
+    pub(super) needs_room: bool,
+    /// The largest part of the gap between two brokers that a levelling move may carry. A half closes the gap.
+    pub(super) largest_move: f64,
     /// The indexes in `items` of the partitions that may need a move, in the order in which they were first changed.
     pub(super) changed: Vec<usize>,
     /// The mean bytes and mean write rate per broker. A broker's load is expressed as a multiple of these.
@@ -107,11 +137,41 @@ impl Layout {
                 is_leaving,
                 is_open: broker.holds_data() && !is_leaving && !avoided.contains(&broker.id),
                 load: Load::default(),
+                weight: 1.0,
                 room: u64::MAX,
                 leads: 0,
             }
         });
-        Self { hosts: hosts.collect(), items: Vec::new(), changed: Vec::new(), mean: (1.0, MIN_MEAN_RATE) }
+        Self {
+            hosts: hosts.collect(),
+            items: Vec::new(),
+            needs_room: false,
+            largest_move: 0.75,
+            changed: Vec::new(),
+            mean: (1.0, MIN_MEAN_RATE),
+        }
+    }
+
+    /// Weighs the brokers by the sizes of their disks. They all weigh the same if one size is unknown.
+    #[mutation(IgnoreDiskSizes)]
+    pub(super) fn weigh(&mut self, capacities: &BTreeMap<BrokerId, u64>) {
+        let known = self.open().map(|at| Some((at, *capacities.get(&self.hosts[at].id)? as f64)));
+        let sizes = known.collect::<Option<Vec<_>>>().unwrap_or_default();
+        let mean = sizes.iter().map(|(_, size)| size).sum::<f64>() / sizes.len() as f64;
+        for (at, size) in sizes {
+            self.hosts[at].weight = size / mean;
+        }
+    }
+
+    /// The brokers whose bytes differ from those `before` the plan.
+    pub(super) fn shifts(&self, before: &[u64]) -> Vec<Shift> {
+        let shift = |(host, before): (&Host, &u64)| Shift {
+            broker: host.id,
+            before: *before,
+            after: host.load.bytes,
+            fair: self.bytes_of(host.weight),
+        };
+        self.hosts.iter().zip(before).map(shift).filter(|shift| shift.before != shift.after).collect()
     }
 
     pub(super) fn position(&self, id: BrokerId) -> Option<usize> {
@@ -163,6 +223,12 @@ impl Layout {
         (load.bytes as f64 / self.mean.0, load.rate as f64 / self.mean.1)
     }
 
+    /// Like [`Self::shares`], but the bytes are relative to the size of the disk of `host`.
+    pub(super) fn shares_on(&self, host: usize, load: Load) -> (f64, f64) {
+        let (bytes, rate) = self.shares(load);
+        (bytes / self.hosts[host].weight, rate)
+    }
+
     /// Converts `share`, a multiple of the mean bytes per broker, to bytes.
     pub(super) fn bytes_of(&self, share: f64) -> u64 {
         (share * self.mean.0).round() as u64
@@ -171,7 +237,7 @@ impl Layout {
     /// How full the broker would be with the additional load `more`: its bytes or its write rate relative to the mean,
     /// whichever is larger.
     pub(super) fn fullness(&self, host: usize, more: Load) -> f64 {
-        let (bytes, rate) = self.shares(self.hosts[host].load.plus(more));
+        let (bytes, rate) = self.shares_on(host, self.hosts[host].load.plus(more));
         bytes.max(rate)
     }
 

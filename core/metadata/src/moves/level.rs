@@ -1,8 +1,10 @@
 //! The second part of a rebalance: moves replicas from full brokers to empty ones (membership P7).
 //!
-//! A broker's *share* is its load divided by the mean load. Each move lowers the sum of the squared shares of all
-//! brokers, so the search must end. The search runs in passes. In one pass, each replica is considered once for each
-//! pair of brokers. The search stops after a pass without a move, so planning again on the result finds no move either.
+//! A broker's *share* is its load divided by the mean load, and for bytes also by the weight of its disk. Each move
+//! lowers the weighted sum of the squared shares of all brokers, so the search must end.
+//!
+//! The search runs in passes. In one pass, each replica is considered once for each pair of brokers. The search stops
+//! after a pass without a move, so planning again on the result finds no move either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -81,7 +83,7 @@ impl Balancer {
         };
         // The giver is fuller either in bytes or in write rate. Compare the other brokers with it in that measure only.
         // A broker with a high write rate can thus still take idle replicas from a giver that stores too many bytes.
-        let share = |host: &usize| share_that_fills(layout, giver, layout.hosts[*host].load);
+        let share = |host: &usize| share_that_fills(layout, giver, *host, layout.hosts[*host].load);
         let emptier = layout.open().filter(|host| fullness(&giver) - share(host) > TOLERANCE);
         let untried = emptier.filter(|host| !self.spent_pairs.contains(&(giver, *host)));
         let Some(receiver) = untried.min_by_key(|host| share(host).to_bits()) else {
@@ -100,7 +102,7 @@ impl Balancer {
     fn choose(&mut self, layout: &Layout, giver: usize, receiver: usize, work: &mut usize) -> Option<usize> {
         let stock = self.stocks.get(&giver)?;
         let cursors = self.cursors.entry((giver, receiver)).or_default();
-        let (bytes, rate) = layout.shares(layout.hosts[giver].load);
+        let (bytes, rate) = layout.shares_on(giver, layout.hosts[giver].load);
         let mut fits = |key: &Key, cursor: &mut Option<Key>| {
             *work += 1;
             *cursor = Some(*key);
@@ -112,13 +114,17 @@ impl Balancer {
         }
         // A replica that is too large would push the giver below the mean or the receiver above it, which causes
         // further moves. So try replicas up to the `ideal` size first, and larger ones only as a last resort.
-        let theirs = layout.shares(layout.hosts[receiver].load).0;
-        let ideal = (bytes - 1.0).min(1.0 - theirs).max(TOLERANCE / 2.0).min((bytes - theirs) / 2.0);
+        let theirs = layout.shares_on(receiver, layout.hosts[receiver].load).0;
+        let (own, other) = (layout.hosts[giver].weight, layout.hosts[receiver].weight);
+        // A move of half the gap makes the two equally full.
+        let gap = (bytes - theirs) * 2.0 * own * other / (own + other);
+        let ideal = ((bytes - 1.0) * own).min((1.0 - theirs) * other);
+        let ideal = ideal.max(TOLERANCE / 2.0 * own.min(other)).min(gap / 2.0);
         let ideal = (layout.bytes_of(ideal), u64::MAX, usize::MAX);
         let mut smaller = stock.by_bytes.range(..cursors.smaller.map_or(ideal, |last| last.min(ideal))).rev();
         let found = smaller.find(|key| fits(key, &mut cursors.smaller)).or_else(|| {
             let after = cursors.larger.map_or(ideal, |last| last.max(ideal));
-            let gap = layout.bytes_of(bytes - theirs);
+            let gap = layout.bytes_of(gap);
             let mut larger = stock.by_bytes.range((Excluded(after), Unbounded)).take_while(|key| key.0 < gap);
             larger.find(|key| fits(key, &mut cursors.larger))
         });
@@ -136,9 +142,9 @@ impl Balancer {
     }
 }
 
-/// Returns `load` relative to the mean, in the measure in which `giver` is fuller: bytes or write rate.
-fn share_that_fills(layout: &Layout, giver: usize, load: Load) -> f64 {
-    let ((bytes, rate), shares) = (layout.shares(layout.hosts[giver].load), layout.shares(load));
+/// Returns the share that `load` has on `host`, in the measure in which `giver` is fuller: bytes or write rate.
+fn share_that_fills(layout: &Layout, giver: usize, host: usize, load: Load) -> f64 {
+    let ((bytes, rate), shares) = (layout.shares_on(giver, layout.hosts[giver].load), layout.shares_on(host, load));
     if rate > bytes { shares.1 } else { shares.0 }
 }
 
@@ -153,11 +159,16 @@ fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool
     if hosts.contains(&receiver) || layout.crowd(item, receiver, others()) > layout.crowd(item, giver, others()) {
         return false;
     }
-    let loads = [layout.hosts[giver].load, layout.hosts[receiver].load, load];
-    let [from, to, moved] = loads.map(|load| share_that_fills(layout, giver, load));
-    let is_narrower = moved < 0.75 * (from - to);
-    let [from, to, moved] = loads.map(|load| layout.shares(load));
-    let gain = moved.0 * (from.0 - to.0 - moved.0) + moved.1 * (from.1 - to.1 - moved.1);
+    if layout.needs_room && layout.hosts[receiver].room_after(load).is_none() {
+        return false;
+    }
+    let held = |host: usize| (host, layout.hosts[host].load);
+    let loads = [held(giver), held(receiver), (giver, load), (receiver, load)];
+    let [from, to, lost, won] = loads.map(|(host, load)| share_that_fills(layout, giver, host, load));
+    let is_narrower = lost.midpoint(won) < layout.largest_move * (from - to) && to + won < from;
+    let [from, to, lost, won] = loads.map(|(host, load)| layout.shares_on(host, load));
+    let moved = layout.shares(load);
+    let gain = moved.0 * (from.0 - to.0 - lost.0.midpoint(won.0)) + moved.1 * (from.1 - to.1 - moved.1);
     is_narrower && gain > MIN_GAIN
 }
 

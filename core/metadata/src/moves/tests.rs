@@ -1,5 +1,7 @@
 //! Tests of placement (membership P7).
 
+mod automatic;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
