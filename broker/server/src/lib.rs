@@ -24,6 +24,7 @@ pub mod metrics;
 pub mod mirror;
 pub mod net;
 mod oauth;
+mod outdated_records;
 pub mod output;
 pub mod own_client;
 pub mod peer;

@@ -55,11 +55,20 @@ fn a_healed_broker_returns_on_its_own_directory_and_keeps_its_old_records_aside(
     returning.logged("it has joined again without replicas");
     until("four brokers", || (joined.status(2)["brokers"][0]["id"] == 1).then_some(()));
     shell.run("cluster wait", 0);
+    let noted = |text: &str| shell.run("cluster status", 0).contains(text);
+    until("the note", || noted("Broker 1 holds no replica").then_some(()));
     shell.run("cluster rebalance", 0);
+    until("the end of the note", || (!noted("holds no replica")).then_some(()));
     assert_eq!(shell.run("consume t --from-beginning --max 4", 0).matches('a').count(), 4);
     let entries =
         std::fs::read_dir(joined.directory(1)).expect("a directory").map(|entry| entry.expect("an entry").path());
     assert_eq!(entries.filter(|path| path.join("topics").exists() && path.join("metadata").exists()).count(), 1);
+    let removal = until("the note about the records", || {
+        let status = shell.run("cluster status", 0);
+        status.split('`').find(|part| part.starts_with("rm -r ")).map(str::to_owned)
+    });
+    assert!(std::process::Command::new("sh").args(["-c", &removal]).status().expect("a shell").success());
+    until("the end of that note", || (!noted("rm -r ")).then_some(()));
 }
 
 #[test]

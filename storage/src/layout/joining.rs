@@ -157,13 +157,19 @@ pub fn mark_removed(disk: &dyn Disk, directory_id: DirectoryId) -> Result<(), Di
     identity::write(disk, REMOVED, &RemovedFile { format_version: VERSION, directory_id })
 }
 
+/// The folder into which [`move_aside`] moves the contents of the removed directory `old`.
+#[must_use]
+pub fn aside_folder(old: DirectoryId) -> PathBuf {
+    PathBuf::from(format!("removed-{old}"))
+}
+
 /// Moves the contents of a removed directory into a folder within it, and returns that folder. The identity stays until
 /// [`bind`] replaces it. After a crash, another call moves the rest.
 ///
 /// # Errors
 /// [`DiskError`].
 pub fn move_aside(disk: &dyn Disk, old: DirectoryId) -> Result<PathBuf, DiskError> {
-    let (root, aside) = (Path::new(""), PathBuf::from(format!("removed-{old}")));
+    let (root, aside) = (Path::new(""), aside_folder(old));
     disk.create_dir(&aside)?;
     let present = disk.list(root)?;
     // The metadata go last, since they have the addresses of the other brokers.

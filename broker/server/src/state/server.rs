@@ -156,6 +156,7 @@ impl ServerState {
         let mut all = self.concerns.list();
         all.extend(self.read_pools().iter().filter(|pool| pool.is_alarming).map(PoolState::concern));
         all.extend(crate::pool_watch::group_configs_concern(&self.node.directory.image()));
+        all.extend(crate::outdated_records::concern(&self.node.directory.image(), &self.mirror.data_dir));
         all
     }
 

@@ -19,6 +19,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::holdings::Holdings;
 use crate::adoption::Alarms;
 use crate::caller::{Caller, Question};
 use crate::error::ServiceError;
@@ -63,6 +64,8 @@ pub(super) struct Report {
     pub(super) halt: Option<String>,
     /// The free bytes and the size of its disk.
     pub(super) disk: Option<(u64, u64)>,
+    /// The sizes of its disk and its logs. An older release reports none.
+    pub(super) holdings: Option<Holdings>,
     /// The bytes that its emergency reserve lacks.
     pub(super) reserve_missing: u64,
     /// The worst fault of each of its replicas that has one, by topic id and partition number.
@@ -177,6 +180,7 @@ impl Report {
             unreachable: unreachable(directory),
             halt: directory.observed().halt().map(|why| why.to_string()),
             disk: directory.space().free().zip(directory.space().total()),
+            holdings: Holdings::of(directory),
             reserve_missing: directory.space().emergency_missing(),
             faults,
             corrupt,
