@@ -5,6 +5,7 @@
 //   ln -sfn 500 PREFIX.flush    each flush takes 500 ms longer
 //   ln -sfn 5 PREFIX.errno      each flush fails with this error
 //   ln -sfn 3600 PREFIX.clock   the wall clock is 3,600 s ahead
+//   ln -sfn 3600 PREFIX.sleep   the machine has slept for 3,600 s, so the boot clock is ahead too
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -41,6 +42,7 @@ int clock_gettime(clockid_t id, struct timespec *time) {
     static int (*_Atomic next)(clockid_t, struct timespec *);
     if (!next) next = dlsym(RTLD_NEXT, "clock_gettime");
     if (next(id, time)) return -1;
-    if (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE) time->tv_sec += fault("clock");
+    if (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE) time->tv_sec += fault("clock") + fault("sleep");
+    if (id == CLOCK_BOOTTIME) time->tv_sec += fault("sleep");
     return 0;
 }
