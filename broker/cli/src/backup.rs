@@ -45,6 +45,9 @@ enum BackupCommand {
         /// Give up a restore that has not ended. The point then has only what is restored so far.
         #[arg(long)]
         end_restore: bool,
+        /// Succeed although the point lacks the newest records of some partitions.
+        #[arg(long)]
+        accept_loss: bool,
     },
     /// List the restore points.
     List,
@@ -81,7 +84,7 @@ pub(super) fn run(args: &BackupArgs) -> CliResult {
 
 fn dispatch(admin: &AdminFlags, command: &BackupCommand) -> Result<(), CliError> {
     match command {
-        BackupCommand::Create { name, wait, end_restore } => {
+        BackupCommand::Create { name, wait, end_restore, accept_loss } => {
             if *end_restore {
                 admin.ask::<StepResult>("POST", "restore", Some(&json!(Step::End)))?;
             }
@@ -93,6 +96,10 @@ fn dispatch(admin: &AdminFlags, command: &BackupCommand) -> Result<(), CliError>
             }
             let text =
                 format!("the point is published, but lacks the newest records of\n  {}", found.left_out.join("\n  "));
+            if *accept_loss {
+                crate::complain(&text);
+                return printed;
+            }
             Err(CliError::with_code(EXIT_REFUSED, text))
         }
         BackupCommand::List => {

@@ -7,6 +7,7 @@ use millrace_types::ErrorCode;
 
 use super::exit_code::{EXIT_CONDITION, EXIT_FENCED, EXIT_MISSING, EXIT_REFUSED, EXIT_UNKNOWN, EXIT_UNREACHABLE};
 use super::security_advice;
+use super::suggested::about_operands;
 
 /// The hint printed when a partition has no leader.
 const NO_LEADER: &str =
@@ -88,7 +89,7 @@ const TOO_MANY_CONNECTIONS: &str = "The port is open, but new connections are cl
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         let (code, hint) = advice(&error);
-        let hint = if hint.is_empty() { String::new() } else { format!("\n  {hint}") };
+        let hint = if hint.is_empty() { String::new() } else { format!("\n  {}", about_operands(hint)) };
         // The names of the request and of the code would only say the same again.
         let text = match &error {
             ClientError::Broker { message: Some(message), .. } if !message.is_empty() => message.to_string(),
@@ -157,33 +158,37 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
         ClientError::RevisionGone { .. } => (EXIT_MISSING, "Without --from, a watch begins with all keys."),
         ClientError::Config { .. } => (1, ""),
         ClientError::UnknownPartition { .. } => (EXIT_MISSING, "`millrace topic describe TOPIC` lists the partitions."),
-        ClientError::Broker { code, .. } => match code {
-            ErrorCode::UnknownTopicOrPartition => {
-                (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
-            }
-            ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
-            ErrorCode::InvalidConfig => {
-                (EXIT_REFUSED, "`millrace topic describe NAME --json` lists the keys, for any topic.")
-            }
-            ErrorCode::NonEmptyGroup => {
-                (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
-            }
-            ErrorCode::InconsistentGroupProtocol => (
-                EXIT_REFUSED,
-                "If the group is a queue, take its jobs with `millrace queue work GROUP -- COMMAND`, or look at them \
-                 without --group.",
-            ),
-            ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
-            ErrorCode::CoordinatorNotAvailable => (
-                EXIT_UNREACHABLE,
-                "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
-                 __consumer_offsets` shows where its replicas are.",
-            ),
-            ErrorCode::RequestTimedOut => (EXIT_UNREACHABLE, ""),
-            ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
-            other => (EXIT_REFUSED, security_advice::of_code(*other)),
-        },
+        ClientError::Broker { code, .. } => advice_for_code(*code),
         _ => (EXIT_REFUSED, ""),
+    }
+}
+
+fn advice_for_code(code: ErrorCode) -> (u8, &'static str) {
+    match code {
+        ErrorCode::UnknownTopicOrPartition => {
+            (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
+        }
+        ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
+        ErrorCode::InvalidConfig => {
+            (EXIT_REFUSED, "`millrace topic describe NAME --json` lists the keys, for any topic.")
+        }
+        ErrorCode::NonEmptyGroup => {
+            (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
+        }
+        ErrorCode::InconsistentGroupProtocol => (
+            EXIT_REFUSED,
+            "If the group is a queue, take its jobs with `millrace queue work GROUP -- COMMAND`, or look at them \
+                 without --group.",
+        ),
+        ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
+        ErrorCode::CoordinatorNotAvailable => (
+            EXIT_UNREACHABLE,
+            "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
+                 __consumer_offsets` shows where its replicas are.",
+        ),
+        ErrorCode::RequestTimedOut => (EXIT_UNREACHABLE, ""),
+        ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
+        other => (EXIT_REFUSED, security_advice::of_code(other)),
     }
 }
 

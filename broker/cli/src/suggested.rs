@@ -3,6 +3,7 @@
 //! Brokers word most of these messages, and know neither the address nor the login that the user has given. Variables
 //! of the environment need no repetition, and no flag holds a secret.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use clap::error::ErrorKind;
@@ -40,35 +41,45 @@ pub(super) fn remember_lookup(lookup: impl Fn() -> Option<String> + Send + Sync 
     LOOKUP.get_or_init(|| Box::new(lookup));
 }
 
-/// Returns `message` with this command's operands and flags in the commands that it suggests.
+/// Fills in a `hint` that concerns the topic, group or store which this command names.
+///
+/// A broker's message must not pass through here: its placeholder may stand for another topic.
+pub(super) fn about_operands(hint: &str) -> String {
+    let Some(mut matches) = LINE.get().map(|line| &line.matches) else { return hint.to_owned() };
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let operand = |(placeholder, id)| match values(matches, id)?[..] {
+        [only] => Some((placeholder, only)),
+        _ => None,
+    };
+    fill(hint, &OPERANDS.into_iter().filter_map(operand).collect::<Vec<_>>())
+}
+
+/// Returns `message` with this command's flags in the commands that it suggests.
 pub(super) fn complete(message: String) -> String {
     let Some(line) = LINE.get().filter(|_| message.contains('`')) else { return message };
     let mut program = (line.program)();
     program.build();
     let (mut own, mut matches) = (&program, &line.matches);
-    while let Some((inner, of_inner)) =
-        matches.subcommand().and_then(|(name, of)| Some((own.find_subcommand(name)?, of)))
-    {
-        (own, matches) = (inner, of_inner);
+    while let Some((name, inner)) = matches.subcommand() {
+        (own, matches) = (own.find_subcommand(name).unwrap_or(own), inner);
     }
-    let given: Vec<(&Arg, Vec<&str>)> =
-        own.get_arguments().filter_map(|arg| Some((arg, values(matches, arg)?))).collect();
-    let operand = |(placeholder, id): (&'static str, &str)| {
-        let (_, values) = given.iter().find(|(arg, values)| arg.get_id() == id && values.len() == 1)?;
-        Some((placeholder, *values.first()?))
-    };
-    let operands: Vec<_> = OPERANDS.into_iter().filter_map(operand).collect();
-    rewrite(&fill(&message, &operands), |words| {
-        if !is_only_named(&program, words) {
-            let end = words.iter().position(|one| one == "--").unwrap_or(words.len());
-            let flags = flags_for(&program, words, &given);
-            words.splice(end..end, flags);
-        }
+    let given: Vec<_> =
+        own.get_arguments().filter_map(|arg| Some((arg, values(matches, arg.get_id().as_str())?))).collect();
+    // A report can repeat one command a thousand times.
+    let mut known = BTreeMap::new();
+    rewrite(&message, |words| {
+        let flags = known.entry(words.clone()).or_insert_with(|| {
+            if is_only_named(&program, words) { Vec::new() } else { flags_for(&program, words, &given) }
+        });
+        let end = words.iter().position(|one| one == "--").unwrap_or(words.len());
+        words.splice(end..end, flags.iter().cloned());
     })
 }
 
-fn values<'a>(matches: &'a ArgMatches, arg: &Arg) -> Option<Vec<&'a str>> {
-    let id = arg.get_id().as_str();
+/// Returns the values that the command line has for the argument `id`.
+fn values<'a>(matches: &'a ArgMatches, id: &str) -> Option<Vec<&'a str>> {
     let values = matches.try_get_raw(id).ok()??;
     (matches.value_source(id)? == ValueSource::CommandLine).then(|| values.filter_map(|one| one.to_str()).collect())
 }

@@ -22,8 +22,8 @@ const KIND: &str = "tiers";
 /// The advice for a problem with the store. Brokers and restore points report its `cause` as text.
 pub(crate) fn advice(cause: &str) -> &'static str {
     if cause.contains(EMPTY_LOG) {
-        "Stop the topic's clients, and run `millrace backup create` and then `millrace topic restore TOPIC --replace \
-         --before now --accept-loss`. To give the records up, delete the topic."
+        "Stop the topic's clients, and run `millrace backup create --accept-loss` and then `millrace topic restore \
+         TOPIC --replace --before now --accept-loss`. To give the records up, delete the topic."
     } else if cause.contains(LOST_LOG) {
         "Run `millrace topic restore TOPIC --point POINT --as NAME` with a point from before the loss, before it \
          expires. Once those points are gone, `millrace remote clean URL` deletes the records and ends this report."

@@ -127,6 +127,7 @@ impl Partitions {
     /// Returns the error to exit with when these partitions cannot be read, or `None` if none of them is leaderless.
     pub(super) fn failure(&self, numbers: &[i32]) -> Option<CliError> {
         let (_, hint) = advice(&numbers.iter().find_map(|number| self.leaderless.get(number))?.cause);
+        let hint = crate::suggested::about_operands(hint);
         Some(CliError::with_code(EXIT_UNREACHABLE, format!("{NOT_ALL_READ}: {}\n  {hint}", self.explain(numbers))))
     }
 }

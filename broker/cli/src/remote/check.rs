@@ -27,6 +27,7 @@ use super::work::{bar, each};
 use crate::connect::print;
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
+use crate::suggested::about_operands;
 
 /// The most errors, and the most warnings, that are listed. All are counted.
 const MAX_LISTED: usize = 1_000;
@@ -92,7 +93,7 @@ impl Report {
             Discrepancy::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
             Discrepancy::Unexplained => (
                 "unexplained",
-                "it may have records that the log lacks; `millrace remote clean URL` deletes it".to_owned(),
+                about_operands("it may have records that the log lacks; `millrace remote clean URL` deletes it"),
             ),
             Discrepancy::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
             Discrepancy::Unknown => ("unknown", "no broker writes such a name".to_owned()),

@@ -54,8 +54,8 @@ pub(super) fn run(args: &CleanArgs) -> Result<(), CliError> {
         let is_damaged =
             |flaw: &Discrepancy| matches!(flaw, Discrepancy::Missing | Discrepancy::Size(..) | Discrepancy::Corrupt(_));
         if let Some((path, _)) = audit.flaws.iter().find(|(_, flaw)| is_damaged(flaw)) {
-            let text =
-                format!("{path} is missing or corrupt, so nothing is deleted\n  Run `millrace remote check URL`.");
+            let hint = crate::suggested::about_operands("Run `millrace remote check URL`.");
+            let text = format!("{path} is missing or corrupt, so nothing is deleted\n  {hint}");
             return Err(CliError::with_code(EXIT_REFUSED, text));
         }
         let unexplained =

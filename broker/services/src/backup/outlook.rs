@@ -7,6 +7,7 @@ use millrace_backup::point::{EarlyEnd, is_store_local};
 use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -85,17 +86,16 @@ impl UndoOutlook {
         let as_of = time(point.taken_at);
         let flag = if is_whole { "" } else { " --accept-loss" };
         let (target, rest) = match loss {
-            Loss::Topic => (String::new(), ". Later records do not return."),
+            Loss::Topic => ("", ". Later records do not return."),
             // `--replace` would also delete the newer records on the disks.
-            Loss::RemoteRecords => {
-                (format!(" --as {name}-restored"), ". Later records that have left the disks are lost.")
-            }
+            Loss::RemoteRecords => (" --as NAME", ". Later records that have left the disks are lost."),
         };
         let message = format!(
             "{}The deletion can be undone {until}, with {part} records as of {as_of}: `millrace topic restore \
-             {name} --point {id}{flag}{target}`{rest}{caveat}",
+             TOPIC --point {id}{flag}{target}`{rest}{caveat}",
             loss.warning()
         );
+        let message = fill(&message, &[("TOPIC", name), ("NAME", &format!("{name}-restored"))]);
         Self { possible: Some(true), point: Some(point), folder: Some(folder.to_owned()), message }
     }
 }
