@@ -30,7 +30,7 @@ pub fn awaits_witness(image: &Image, known: &Assignment) -> bool {
         && spare.any(|broker| !broker.holds_data() || may_share_data_brokers(image))
 }
 
-/// Returns the next targets that add a witness. With those in progress, they are at most `MAX_MOVES_PER_COMMAND`.
+/// Returns the next targets that add a witness. With those that advance, they are at most `MAX_MOVES_PER_COMMAND`.
 pub(crate) fn late_witnesses(image: &Image, is_reachable: impl Fn(BrokerId) -> bool) -> Vec<TopicTargets> {
     let is_absent = |id: &BrokerId| !is_reachable(*id) || image.membership().is_leaving(*id);
     let is_due =
@@ -40,7 +40,9 @@ pub(crate) fn late_witnesses(image: &Image, is_reachable: impl Fn(BrokerId) -> b
         return Vec::new();
     }
     let absent: Vec<BrokerId> = image.brokers().keys().copied().filter(is_absent).collect();
-    let mut count = moving(image).filter(|(_, _, known)| !known.moves_replicas()).count();
+    // A witness that waits for an unreachable broker must not keep the other partitions from getting theirs.
+    let advances = |known: &Assignment| !known.moves_replicas() && known.target_hosts().all(&is_reachable);
+    let mut count = moving(image).filter(|(_, _, known)| advances(known)).count();
     let (witnesses, mut all) = (Witnesses::of(image), Vec::new());
     for topic in topics {
         let mut targets = Vec::new();

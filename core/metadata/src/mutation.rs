@@ -114,6 +114,10 @@ pub enum Mutation {
     MoveUnguarded,
     /// Membership P4: a broker takes part in any number of moves at once.
     MoveWithoutLimit,
+    /// Membership P4: a move that does not advance keeps other moves from beginning.
+    StuckMoveKeepsPlace,
+    /// Membership P5: a heal is refused as a whole if too few brokers remain for one partition.
+    HealAllOrNothing,
     /// Membership P7: placement ignores the racks of a partition's other replicas.
     LoseRack,
     /// I26: a broker is removed although it is still assigned to a partition or is an acceptor.

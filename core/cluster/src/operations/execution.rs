@@ -11,8 +11,9 @@
 //! broker is an acceptor of the metadata log, the command `Finish`, which ends the operation, is refused until the
 //! acceptors have changed.
 //!
-//! A rebalance waits while any broker leaves. A decommission or replacement waits while a heal is running, but not if
-//! the heal is stuck, so an operator can still use them to unblock it.
+//! A rebalance waits while any broker leaves, unless that broker's operation has stood still for 30 s. A decommission or
+//! replacement waits while a heal is running, but not if the heal is stuck, so an operator can still use them to
+//! unblock it.
 //!
 //! A plan omits a broker that has been unreachable for 30 s. Until then the moves to that broker wait, so that a
 //! restart does not unbalance the cluster. After `broker.lost.timeout`, moves to it get another receiver, unless it is
@@ -33,10 +34,12 @@ use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind}
 use millrace_metadata::moves::{Plan, Planner, Space, UnreachableBrokers, concerns, obstacle};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use super::blocker::{MoveBlocker, describe_all};
 use super::context::OperationContext;
 use super::estimate::{Estimate, WINDOW};
 use super::event::OperationsEffect;
-use super::queue::{MoveBlocker, Queue};
+use super::queue::Queue;
+use super::stuck::StuckMoves;
 use super::survey::Survey;
 use crate::directory::{Liveness, Progress};
 
@@ -48,8 +51,8 @@ const PLANNING_BUDGET: usize = 50_000;
 /// waits for the metadata log.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often an operation that waits for disk space plans again, since another broker may have room by then.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often an operation that waits plans again. Another broker may have room by then, or the metadata have changed.
+const REPLAN_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -91,6 +94,11 @@ pub(super) struct Execution {
     /// out loads, because changing loads could otherwise keep the rebalance running for ever.
     is_level: bool,
     queue: Queue,
+    stuck: StuckMoves,
+    /// The time since which moves are left, but none advances or can begin.
+    standstill: Option<Instant>,
+    /// The time since which all operations that remove a broker have reported that they wait.
+    removals_wait: Option<Instant>,
     /// The metadata epoch and the time at which a command was proposed. Cleared as soon as the epoch advances.
     undecided: Option<(u64, Instant)>,
     /// The cause that kept the operation from ending at the last attempt.
@@ -113,7 +121,7 @@ impl Execution {
         self.follow(context, absent);
         let own = context.moving().filter(|(_, topic, known)| concerns(context.image, operation, topic, known));
         let own: Vec<Moving<'_>> = own.map(|(partition, _, known)| (partition, known)).collect();
-        let (first, effects) = (precedent(context, operation), out.len());
+        let (first, effects) = (self.precedent(context, operation), out.len());
         let mut deadline = Instant::NEVER;
         if has_returned(context, operation.kind) {
             if self.next_ending <= context.now {
@@ -121,9 +129,12 @@ impl Execution {
                 out.push(OperationsEffect::Propose(MembershipCommand::Cancel(operation.number)));
             }
         } else if first.is_none() {
+            self.stuck.follow(context, survey);
+            let is_idle = own.iter().all(|(partition, _)| self.stuck.contains(*partition));
             self.follow_space(context, operation, &own, survey);
             self.plan(context, operation, survey);
-            self.queue.dispatch(context, operation, own.is_empty(), survey, out);
+            self.queue.dispatch(context, operation, is_idle, self.stuck.of_operations(context), survey, out);
+            self.follow_standstill(context, operation, is_idle && own.len() + self.queue.len() > 0);
             if own.is_empty() && self.queue.len() == 0 && self.next_ending <= context.now {
                 self.end(context, operation, out);
             }
@@ -167,15 +178,63 @@ impl Execution {
         own: &[Moving<'_>],
         survey: &Survey,
     ) {
-        let is_old = matches!(self.stage, Stage::Planned { .. }) && self.planned_at.after(SPACE_TIMEOUT) <= context.now;
+        let is_old =
+            matches!(self.stage, Stage::Planned { .. }) && self.planned_at.after(REPLAN_INTERVAL) <= context.now;
         if !is_old || self.queue.has_proposed() {
             return;
         }
         let space = survey.space(context);
-        let waiting = own.iter().filter_map(|(partition, known)| MoveBlocker::of_copies(&space, *partition, known));
-        let waiting = waiting.count();
-        if (self.queue.lacks_space || waiting > 0) && (operation.kind.leaving().is_some() || waiting == own.len()) {
+        let waits = |(partition, known): &Moving<'_>| MoveBlocker::of_copies(&space, *partition, known).is_some();
+        let is_idle = own.iter().all(|moving| waits(moving) || self.stuck.contains(moving.0));
+        if (self.queue.lacks_space || own.iter().any(waits)) && (operation.kind.leaving().is_some() || is_idle) {
             self.stage = Stage::Unplanned;
+        }
+    }
+
+    /// Keeps the moves that cannot advance from holding up later work. A partition may need a move that the plan lacks,
+    /// as after a client has reassigned it. `is_idle` tells that moves are left, and that none of them advances.
+    fn follow_standstill(&mut self, context: OperationContext<'_>, operation: &Operation, is_idle: bool) {
+        if !is_idle || self.queue.has_proposed() || self.queue.is_paced {
+            self.standstill = None;
+            return;
+        }
+        let since = *self.standstill.get_or_insert(context.now);
+        if !matches!(self.stage, Stage::Planned { .. }) {
+            return;
+        }
+        if operation.kind.leaving().is_none() && !self.is_level {
+            // A move that only evens out the load is not worth a long wait.
+            if since.after(context.settings.avoid_timeout) <= context.now {
+                self.queue.drop_leaderless(context);
+            }
+            self.is_level = self.queue.len() == 0;
+        } else if self.planned_epoch != context.image.epoch() && self.planned_at.after(REPLAN_INTERVAL) <= context.now {
+            self.stage = Stage::Unplanned;
+        }
+    }
+
+    /// Returns an operation that must finish before this one continues (membership P4).
+    ///
+    /// A decommission or replacement does not wait for a heal that is stuck, because the operator may have started the
+    /// new operation to unblock that heal. A rebalance is more patient, since it skips the partitions of leaving
+    /// brokers.
+    fn precedent<'a>(&mut self, context: OperationContext<'a>, operation: &Operation) -> Option<&'a Operation> {
+        let mut removals = context.image.membership().operations.values().filter(|one| one.kind.leaving().is_some());
+        let advances = |other: &Operation| {
+            context.directory.observed().progress(other.number).is_none_or(|one| one.waits_for.is_none())
+        };
+        match operation.kind {
+            OperationKind::Rebalance { .. } => {
+                let (first, advancing) = (removals.clone().next(), removals.find(|other| advances(other)));
+                let all_wait = first.is_some() && advancing.is_none();
+                self.removals_wait = all_wait.then(|| self.removals_wait.unwrap_or(context.now));
+                let patience = context.settings.avoid_timeout;
+                advancing.or(first).filter(|_| self.removals_wait.is_none_or(|at| context.now < at.after(patience)))
+            }
+            OperationKind::Decommission { .. } | OperationKind::Replace { .. } => {
+                removals.find(|other| matches!(other.kind, OperationKind::Heal { .. }) && advances(other))
+            }
+            OperationKind::Drain { .. } | OperationKind::Heal { .. } => None,
         }
     }
 
@@ -251,7 +310,7 @@ impl Execution {
         let time_left = self.estimate.sample(context.now, partitions_left, bytes_left, context.rate_of(operation));
         let waits_for = match first {
             Some(first) => Some(format!("Operation {}, a {}, goes first.", first.number, first.kind.name())),
-            None => self.waits_for(context, own, &survey.space(context), unplaced.map(|(partition, _)| partition)),
+            None => self.waits_for(context, own, &survey.space(context), unplaced),
         };
         context.report(
             operation.number,
@@ -266,36 +325,37 @@ impl Execution {
         context: OperationContext<'_>,
         own: &[Moving<'_>],
         space: &Space,
-        unplaced: Option<TopicPartition>,
+        unplaced: Option<(TopicPartition, u64)>,
     ) -> Option<String> {
         if self.undecided.is_some_and(|(_, since)| since.after(LOG_TIMEOUT) <= context.now) {
             return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
         }
-        let blocker = |(partition, known): &Moving<'_>| {
-            MoveBlocker::of(context, *partition, known, known.target_replicas())
-                .or_else(|| MoveBlocker::of_copies(space, *partition, known))
-        };
-        if let Some((partition, _)) = own.iter().find(|moving| blocker(moving).is_none()) {
-            return self.estimate.is_stalled().then(|| {
-                format!(
-                    "Partition {} has come no closer to its new replicas for {} s. It may be written faster than the \
-                     operation's rate; `millrace explain` shows its replicas.",
-                    context.name(*partition),
-                    WINDOW.as_secs()
-                )
-            });
-        }
-        if self.queue.has_proposed() || self.queue.is_paced {
+        let blocker = |(partition, known): &Moving<'_>| MoveBlocker::of_running(context, space, *partition, known);
+        let unexplained = own.iter().find(|moving| blocker(moving).is_none());
+        let is_busy = self.queue.has_proposed() || self.queue.is_paced;
+        let is_stalled = own.iter().all(|moving| blocker(moving).is_some() || self.stuck.contains(moving.0));
+        if (is_busy || !is_stalled) && !(unexplained.is_some() && self.estimate.is_stalled()) {
             return None;
         }
-        let hindered = own.iter().find_map(blocker).or(self.queue.blocker).map(|one| one.describe(context));
-        let crowded =
-            || (self.queue.len() > 0).then(|| "Its brokers are busy with moves of other operations.".to_owned());
-        let short = || {
-            let name = context.name(unplaced?);
-            Some(format!("Too few reachable brokers can hold the replicas of partition {name}. Start or add a broker."))
-        };
-        hindered.or_else(crowded).or_else(short).or_else(|| self.unfinished.clone())
+        let blockers = own.iter().filter_map(blocker).chain(self.queue.blockers(context, &space.rooms));
+        let mut causes = describe_all(context, blockers.collect());
+        causes.extend(unexplained.map(|(partition, _)| {
+            format!(
+                "Partition {} has come no closer to its new replicas for {} s. It may be written faster than the \
+                 operation's rate; `millrace explain` shows its replicas.",
+                context.name(*partition),
+                WINDOW.as_secs()
+            )
+        }));
+        if causes.is_empty() && self.queue.len() > 0 {
+            causes.push("Its brokers are busy with moves of other operations.".to_owned());
+        }
+        causes.extend(unplaced.map(|(partition, count)| {
+            let more = if count > 1 { format!(" and of {} more", count - 1) } else { String::new() };
+            let name = context.name(partition);
+            format!("Too few reachable brokers can hold the replicas of partition {name}{more}. Start or add a broker.")
+        }));
+        if causes.is_empty() { self.unfinished.clone() } else { Some(causes.join(" ")) }
     }
 }
 
@@ -304,22 +364,4 @@ fn has_returned(context: OperationContext<'_>, kind: OperationKind) -> bool {
     let OperationKind::Heal { broker, start } = kind else { return false };
     let is_alive = context.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness == Liveness::Alive);
     is_alive || context.is_reachable(broker) || context.image.start_of(broker) != Some(start)
-}
-
-/// Returns an operation that must finish before this one continues (membership P4). A rebalance waits until all leaving
-/// brokers are gone.
-///
-/// A decommission or replacement waits for a heal (the automatic replacement of a lost broker). It does not wait for a
-/// heal that is stuck, because the operator may have started the new operation to unblock that heal.
-fn precedent<'a>(context: OperationContext<'a>, operation: &Operation) -> Option<&'a Operation> {
-    let mut others = context.image.membership().operations.values();
-    let advances =
-        |heal: &Operation| context.directory.observed().progress(heal.number).is_none_or(|one| one.waits_for.is_none());
-    match operation.kind {
-        OperationKind::Rebalance { .. } => others.find(|other| other.kind.leaving().is_some()),
-        OperationKind::Decommission { .. } | OperationKind::Replace { .. } => {
-            others.find(|other| matches!(other.kind, OperationKind::Heal { .. }) && advances(other))
-        }
-        OperationKind::Drain { .. } | OperationKind::Heal { .. } => None,
-    }
 }

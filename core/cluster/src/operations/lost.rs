@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_metadata::membership::{MembershipCommand, OperationKind};
-use millrace_metadata::moves::UnreachableBrokers;
+use millrace_metadata::moves::{self, UnreachableBrokers};
 use millrace_metadata::{Command, CommandResult, TopicIds, plan};
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
@@ -134,7 +134,7 @@ impl LostBrokers {
                 _ => None,
             }
         };
-        let cause = sign_of_cut(context, broker, &gone).map(str::to_owned).or_else(refusal);
+        let cause = sign_of_cut(context, broker, &gone).or_else(refusal);
         match &cause {
             Some(_) if absence.logged == cause => {}
             Some(cause) => tracing::warn!(%broker, cause, "a broker is lost, but its replicas are not moved"),
@@ -159,17 +159,10 @@ fn is_majority(agreeing: usize, registered: usize) -> bool {
 /// Replacing brokers during a partition would overload the few reachable ones with copying, and remove brokers that
 /// still run.
 #[mutation(HealInCut => None)]
-fn sign_of_cut(context: OperationContext<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
-    let brokers = context.image.brokers();
-    let mut racks = gone.iter().filter_map(|id| brokers.get(id)?.rack.as_ref());
-    let is_gone = |rack: &String| brokers.values().all(|one| one.rack.as_ref() != Some(rack) || gone.contains(&one.id));
+fn sign_of_cut(context: OperationContext<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<String> {
     if context.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness != Liveness::Down) {
-        Some("Gossip still reaches it.")
-    } else if gone.len() * 3 >= brokers.len() {
-        Some("A third of the brokers or more are unreachable. If it is gone for good, run `millrace cluster replace`.")
-    } else if racks.any(is_gone) {
-        Some("A whole rack is unreachable. If it is gone for good, run `millrace cluster replace`.")
-    } else {
-        None
+        return Some("Gossip still reaches it.".to_owned());
     }
+    let sign = moves::sign_of_cut(context.image, gone)?;
+    Some(format!("This looks like a network partition: {sign}. `millrace cluster status` shows the remedies."))
 }

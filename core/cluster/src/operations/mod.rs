@@ -11,6 +11,7 @@
 //! 2. Send [`OperationsEvent::Leader`] after the leader of a local replica has changed, or the replica was removed.
 //! 3. Deliver the messages of [`Subsystem::Operations`](crate::sessions::Subsystem::Operations).
 
+mod blocker;
 mod codec;
 mod context;
 mod copies;
@@ -23,6 +24,7 @@ mod lost;
 mod queue;
 mod rates;
 mod settings;
+mod stuck;
 mod survey;
 #[cfg(test)]
 mod tests;

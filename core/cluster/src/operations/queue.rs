@@ -1,13 +1,14 @@
 //! The planned moves of an operation that have not begun. They begin as the limits allow (membership P4).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use millrace_metadata::Assignment;
-use millrace_metadata::membership::{MembershipCommand, Move, Operation};
-use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Space, Traffic};
+use millrace_metadata::membership::{MembershipCommand, Move, Operation, StuckMove};
+use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Traffic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use super::blocker::MoveBlocker;
 use super::context::OperationContext;
 use super::event::OperationsEffect;
 use super::survey::Survey;
@@ -18,55 +19,6 @@ const BURST: Duration = Duration::from_millis(100);
 /// The most bytes that finished moves can have copied in excess of the rate limit. The sessions throttle every fetch of
 /// a move except the last one, so the excess comes only from that last fetch.
 const UNLIMITED_BYTES: u64 = 8 << 20;
-
-/// The reason why a move cannot advance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MoveBlocker {
-    /// The partition has no reachable leader.
-    NoLeader(TopicPartition),
-    /// The move needs this broker, which is unreachable.
-    Unreachable(TopicPartition, BrokerId),
-    /// The disk of this broker has no room for so many bytes (membership P10).
-    NoSpace(TopicPartition, BrokerId, u64),
-}
-
-impl MoveBlocker {
-    /// The reason why the partition cannot move to the replicas `to` now. A move that only reorders the replicas can
-    /// always begin.
-    pub(super) fn of(
-        context: OperationContext<'_>,
-        partition: TopicPartition,
-        known: &Assignment,
-        to: &[BrokerId],
-    ) -> Option<Self> {
-        let is_new = |id: &BrokerId| !known.replicas.contains(id);
-        let is_order = to.len() == known.replicas.len() && !to.iter().any(is_new) && to != known.replicas;
-        if !is_order && context.directory.leader(&partition).is_none() {
-            return Some(Self::NoLeader(partition));
-        }
-        // The new replicas must be reachable. If the move lowers the replica count, so must all replicas that remain.
-        let mut needed = to.iter().filter(|id| is_new(id) || to.len() < known.replicas.len());
-        needed.find(|id| !context.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
-    }
-
-    /// The copy of a running move that waits for disk space, if there is one.
-    pub(super) fn of_copies(space: &Space, partition: TopicPartition, known: &Assignment) -> Option<Self> {
-        let waits = |id: &BrokerId| Some(Self::NoSpace(partition, *id, *space.waiting.get(&(partition, *id))?));
-        known.target_replicas().iter().find_map(waits)
-    }
-
-    pub(super) fn describe(self, context: OperationContext<'_>) -> String {
-        match self {
-            Self::NoSpace(partition, broker, bytes) => context.directory.lack_of_space(broker, partition, bytes),
-            Self::NoLeader(partition) => {
-                format!("Partition {} has no leader. `millrace explain` shows the cause.", context.name(partition))
-            }
-            Self::Unreachable(partition, broker) => {
-                format!("Broker {broker} is unreachable, and partition {} needs it.", context.name(partition))
-            }
-        }
-    }
-}
 
 /// The planned moves that wait for their turn, and those that are proposed but do not appear in the metadata yet.
 #[derive(Debug, Default)]
@@ -80,8 +32,6 @@ pub(super) struct Queue {
     paid_until: Instant,
     /// The rate with which `paid_until` was computed.
     rate: u64,
-    /// The reason why the last `dispatch` could not begin a move, unless the cause was a rate or concurrency limit.
-    pub(super) blocker: Option<MoveBlocker>,
     /// Whether a `dispatch` has delayed a move because of disk space.
     pub(super) lacks_space: bool,
     /// Whether the last `dispatch` has delayed a move because of the byte rate.
@@ -115,12 +65,14 @@ impl Queue {
         Duration::try_from_secs_f64(bytes as f64 / self.rate.max(1) as f64).unwrap_or(Duration::MAX)
     }
 
-    /// Proposes the moves that can begin. `is_idle` tells that no move of the operation is under way.
+    /// Proposes the moves that can begin. `is_idle` tells that no move of the operation advances. `stuck` lists the
+    /// moves of all operations that do not.
     pub(super) fn dispatch(
         &mut self,
         context: OperationContext<'_>,
         operation: &Operation,
         is_idle: bool,
+        stuck: Vec<StuckMove>,
         survey: &mut Survey,
         out: &mut Vec<OperationsEffect>,
     ) {
@@ -129,11 +81,12 @@ impl Queue {
         }
         let mut traffic = Traffic::default();
         context.moving().for_each(|(partition, _, known)| traffic.note(partition, known));
+        traffic.release(context.image, &stuck);
         self.settle(context, &mut traffic);
         if is_idle && self.proposed.is_empty() {
             self.paid_until = self.paid_until.min(context.now.after(self.cost(UNLIMITED_BYTES)));
         }
-        (self.blocker, self.is_paced) = (None, false);
+        self.is_paced = false;
         let (mut moves, mut without_room, mut rooms) = (Vec::new(), Vec::new(), survey.space(context).rooms);
         for _ in 0..self.waiting.len().min(MAX_MOVES_PER_COMMAND.saturating_sub(self.proposed.len())) {
             let Some(planned) = self.waiting.pop_front() else { break };
@@ -142,11 +95,9 @@ impl Queue {
                 continue;
             };
             let (receivers, bytes) = copies(&planned, known);
-            let full = receivers.iter().find(|id| rooms.get(id).is_some_and(|room| *room < bytes));
-            let no_space = full.map(|id| MoveBlocker::NoSpace(partition, *id, bytes));
-            if let Some(blocker) = MoveBlocker::of(context, partition, known, &planned.step.to).or(no_space) {
+            let no_space = lack_of_space(&rooms, partition, &receivers, bytes);
+            if no_space.is_some() || MoveBlocker::of(context, partition, known, &planned.step.to).is_some() {
                 self.lacks_space |= no_space.is_some();
-                self.blocker.get_or_insert(blocker);
                 self.waiting.push_back(planned);
             } else if planned.bytes > 0 && self.paid_until > context.now.after(BURST) {
                 self.is_paced = true;
@@ -165,8 +116,30 @@ impl Queue {
         }
         without_room.into_iter().rev().for_each(|planned| self.waiting.push_front(planned));
         if !moves.is_empty() {
-            out.push(OperationsEffect::Propose(MembershipCommand::Move { operation: operation.number, moves }));
+            out.push(OperationsEffect::Propose(MembershipCommand::Move { operation: operation.number, moves, stuck }));
         }
+    }
+
+    /// The reasons why waiting moves cannot begin, other than the limits.
+    pub(super) fn blockers(&self, context: OperationContext<'_>, rooms: &BTreeMap<BrokerId, u64>) -> Vec<MoveBlocker> {
+        let blocker = |planned: &PlannedMove| {
+            let (partition, known) = still_due(context, &planned.step)?;
+            let (receivers, bytes) = copies(planned, known);
+            MoveBlocker::of(context, partition, known, &planned.step.to)
+                .or_else(|| lack_of_space(rooms, partition, &receivers, bytes))
+        };
+        self.waiting.iter().filter_map(blocker).collect()
+    }
+
+    /// Gives up the waiting moves of the partitions that have no leader.
+    pub(super) fn drop_leaderless(&mut self, context: OperationContext<'_>) {
+        self.waiting.retain(|PlannedMove { step, bytes }| {
+            let has_leader = context.directory.leader(&TopicPartition::new(step.topic, step.partition)).is_some();
+            if !has_leader {
+                self.bytes = self.bytes.saturating_sub(*bytes);
+            }
+            has_leader
+        });
     }
 
     /// Drops the proposed moves that have begun, and counts the others in `traffic`.
@@ -195,6 +168,17 @@ impl Queue {
 fn copies(planned: &PlannedMove, known: &Assignment) -> (Vec<BrokerId>, u64) {
     let new = || planned.step.to.iter().copied().filter(|id| !known.replicas.contains(id));
     (new().filter(|id| !known.has_replica(*id)).collect(), planned.bytes / new().count().max(1) as u64)
+}
+
+/// Names the first of `receivers` that has no room for a copy of `bytes`.
+fn lack_of_space(
+    rooms: &BTreeMap<BrokerId, u64>,
+    partition: TopicPartition,
+    receivers: &[BrokerId],
+    bytes: u64,
+) -> Option<MoveBlocker> {
+    let full = receivers.iter().find(|id| rooms.get(id).is_some_and(|room| *room < bytes))?;
+    Some(MoveBlocker::NoSpace(partition, *full, bytes))
 }
 
 fn earlier(at: Instant, by: Duration) -> Instant {

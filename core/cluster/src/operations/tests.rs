@@ -1,5 +1,6 @@
 //! Tests of the executors of several brokers.
 
+mod bad_partitions;
 mod world;
 
 use std::collections::BTreeMap;

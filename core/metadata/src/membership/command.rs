@@ -38,6 +38,10 @@ pub enum MembershipCommand {
         operation: u64,
         /// The moves.
         moves: Vec<Move>,
+        /// The running moves that do not advance, and so leave their places to others (membership P4). Earlier releases
+        /// ignore the field.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        stuck: Vec<StuckMove>,
     },
     /// End an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal),
     /// that broker is removed now.
@@ -72,6 +76,17 @@ pub struct Move {
     pub from: Vec<BrokerId>,
     /// The target replicas, the preferred leader first.
     pub to: Vec<BrokerId>,
+}
+
+/// A running move that does not advance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StuckMove {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: i32,
+    /// The epoch of the reassignment. A delayed command must not describe a later move of the partition.
+    pub epoch: u64,
 }
 
 /// The result of a [`MembershipCommand`] that was not refused.

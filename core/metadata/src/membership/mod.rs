@@ -11,7 +11,7 @@ use millrace_types::{BrokerId, DirectoryId, SchemaIdRanges};
 use serde::{Deserialize, Serialize};
 
 pub use self::change::MembershipChange;
-pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
+pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move, StuckMove};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
 pub use crate::feature::{FEATURE_LEVEL, Feature};

@@ -8,6 +8,7 @@
 mod aim;
 mod layout;
 mod level;
+mod outage;
 mod planner;
 mod refill;
 #[cfg(test)]
@@ -17,5 +18,7 @@ mod traffic;
 pub(crate) use self::aim::{capacity, may_lower, successor_of};
 pub use self::aim::{concerns, has_safer_witness, obstacle};
 pub use self::layout::{Load, REPLICA_BYTES};
+pub use self::outage::{Shortage, is_remnant, shortage, sign_of_cut};
+pub(crate) use self::outage::{lacks_receiver, lacks_witness_host};
 pub use self::planner::{Plan, PlannedMove, Planner, Space, UnreachableBrokers};
-pub use self::traffic::{MAX_MOVES_PER_BROKER, MAX_MOVES_PER_COMMAND, Traffic, moving};
+pub use self::traffic::{MAX_MOVES_PER_BROKER, MAX_MOVES_PER_COMMAND, MAX_OPEN_MOVES_PER_BROKER, Traffic, moving};

@@ -246,11 +246,15 @@ impl Planner {
         if has_changed { Phase::Leaders { item: 0, has_changed: false } } else { Phase::Write(0) }
     }
 
-    /// The partition's assignment, if this operation is responsible for the partition.
+    /// The partition's assignment, if this operation is responsible for the partition. A rebalance leaves those of a
+    /// leaving broker to that broker's operation, which may be unable to move them.
     fn own(&self, partition: TopicPartition) -> Option<&Assignment> {
         let topic = self.image.topic_by_id(partition.topic)?;
         let is_rebalance = matches!(self.operation.kind, OperationKind::Rebalance { .. });
-        let is_own = |known: &&Assignment| is_rebalance || concerns(&self.image, &self.operation, topic, known);
+        let stays = |known: &Assignment| !known.target_hosts().any(|id| self.image.membership().is_leaving(id));
+        let is_own = |known: &&Assignment| {
+            if is_rebalance { stays(known) } else { concerns(&self.image, &self.operation, topic, known) }
+        };
         topic.assignment(partition.partition).filter(is_own)
     }
 

@@ -7,11 +7,15 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, TopicPartition};
 
 use crate::image::Image;
+use crate::membership::StuckMove;
 use crate::topic::{Assignment, Topic};
 
 /// The maximum number of concurrent moves that add a replica to one broker or remove one from it. Reassignments that
-/// clients have requested do not count.
+/// clients have requested do not count, and neither do stuck moves.
 pub const MAX_MOVES_PER_BROKER: usize = 4;
+
+/// The same limit with the stuck moves. It bounds the copies that compete when all of them resume.
+pub const MAX_OPEN_MOVES_PER_BROKER: usize = 16;
 
 /// The most moves in one command.
 ///
@@ -31,6 +35,14 @@ pub fn moving(image: &Image) -> impl Iterator<Item = (TopicPartition, &Arc<Topic
 /// are not counted.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic {
+    open: Places,
+    /// The open moves that are not stuck.
+    advancing: Places,
+}
+
+/// The brokers that each move keeps busy, and the number of moves at each broker.
+#[derive(Debug, Clone, Default)]
+struct Places {
     moves: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     counts: BTreeMap<BrokerId, usize>,
 }
@@ -51,30 +63,49 @@ impl Traffic {
         }
     }
 
+    /// Lets other moves take the places of the `stuck` ones.
+    #[mutation(StuckMoveKeepsPlace)]
+    pub fn release(&mut self, image: &Image, stuck: &[StuckMove]) {
+        for one in stuck {
+            let known = image.topic_by_id(one.topic).and_then(|topic| topic.assignment(one.partition));
+            if known.and_then(|known| known.reassignment.as_ref()).is_some_and(|target| target.epoch == one.epoch) {
+                self.advancing.put(TopicPartition::new(one.topic, one.partition), BTreeSet::new());
+            }
+        }
+    }
+
     /// The number of moves under way at the broker that has the most.
     #[must_use]
     pub fn busiest(&self) -> usize {
-        self.counts.values().copied().max().unwrap_or(0)
+        self.open.counts.values().copied().max().unwrap_or(0)
     }
 
     /// Counts a move of the partition to the replicas `to`, replacing any move that is already counted for it. `known`
     /// is its current assignment.
     ///
-    /// Returns `false` and counts nothing if a broker would exceed `MAX_MOVES_PER_BROKER`.
+    /// Returns `false` and counts nothing if a broker would exceed one of its limits.
     pub fn admit(&mut self, image: &Image, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> bool {
         let stays = |id: BrokerId| !image.membership().is_leaving(id) && !known.has_replica(id) && !to.contains(&id);
         let brokers = occupied(known, to, to.len().is_multiple_of(2) && known.witness.is_some_and(stays));
-        let is_counted = |id: &BrokerId| self.moves.get(&partition).is_some_and(|before| before.contains(id));
-        let fits = brokers.iter().all(|id| is_counted(id) || self.has_capacity(*id));
+        let fits = self.advancing.fits(partition, &brokers, MAX_MOVES_PER_BROKER)
+            && self.open.fits(partition, &brokers, MAX_OPEN_MOVES_PER_BROKER);
         if fits {
             self.put(partition, brokers);
         }
         fits
     }
 
+    fn put(&mut self, partition: TopicPartition, brokers: BTreeSet<BrokerId>) {
+        self.open.put(partition, brokers.clone());
+        self.advancing.put(partition, brokers);
+    }
+}
+
+impl Places {
     #[mutation(MoveWithoutLimit => true)]
-    fn has_capacity(&self, broker: BrokerId) -> bool {
-        self.counts.get(&broker).is_none_or(|count| *count < MAX_MOVES_PER_BROKER)
+    fn fits(&self, partition: TopicPartition, brokers: &BTreeSet<BrokerId>, limit: usize) -> bool {
+        let is_counted = |id: &BrokerId| self.moves.get(&partition).is_some_and(|before| before.contains(id));
+        brokers.iter().all(|id| is_counted(id) || self.counts.get(id).is_none_or(|count| *count < limit))
     }
 
     fn put(&mut self, partition: TopicPartition, brokers: BTreeSet<BrokerId>) {

@@ -41,7 +41,9 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
         }
         MembershipCommand::Begin { kind, bytes_per_second } => operations::begin(image, kind, bytes_per_second),
         MembershipCommand::Cancel(number) => operations::cancel(image, number),
-        MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
+        MembershipCommand::Move { operation, moves, stuck } => {
+            operations::start_moves(image, operation, &moves, &stuck)
+        }
         MembershipCommand::Finish(number) => operations::finish(image, number),
         MembershipCommand::AddWitnesses => super::reassignments::add_witnesses(image),
         MembershipCommand::AddSchemaIds(_) if !image.membership().supports(Feature::SchemaIdRanges) => {

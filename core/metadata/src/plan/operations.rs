@@ -13,7 +13,7 @@ use super::membership::{done, duty_of, removal};
 use super::reassignments::witness;
 use crate::entry::Change;
 use crate::image::Image;
-use crate::membership::{Ended, MembershipChange, MembershipResult, Move, Operation, OperationKind};
+use crate::membership::{Ended, MembershipChange, MembershipResult, Move, Operation, OperationKind, StuckMove};
 use crate::moves::{MAX_MOVES_PER_COMMAND, Traffic, capacity, may_lower, moving, obstacle, successor_of};
 use crate::outcome::CommandResult;
 use crate::placement::Witnesses;
@@ -49,7 +49,7 @@ pub(super) fn cancel(image: &Image, number: u64) -> CommandPlan {
 ///
 /// The result does not list the skipped moves: the broker that runs the operation sees from the updated metadata which
 /// ones have begun.
-pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> CommandPlan {
+pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move], stuck: &[StuckMove]) -> CommandPlan {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, None);
     };
@@ -58,6 +58,7 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Command
         return CommandPlan::refused(ErrorCode::InvalidRequest, &text);
     }
     let (witnesses, mut traffic) = (Witnesses::of(image), Traffic::of(image));
+    traffic.release(image, stuck);
     let (mut targets, mut seen) = (Targets::new(), BTreeSet::new());
     for step in moves {
         let partition = TopicPartition::new(step.topic, step.partition);

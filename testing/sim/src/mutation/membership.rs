@@ -52,6 +52,8 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::FinalizeEarly, Simulator),
     (Metadata::MoveUnguarded, PLAN),
     (Metadata::MoveWithoutLimit, Simulator),
+    (Metadata::StuckMoveKeepsPlace, PLAN),
+    (Metadata::HealAllOrNothing, PLAN),
     (Metadata::LoseRack, Simulator),
     (Metadata::RemoveNamed, Simulator),
     (Metadata::RegisterRemoved, PLAN),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange, MembershipCommand, OperationKind};
-use millrace_metadata::moves::{MAX_MOVES_PER_BROKER, Traffic, moving};
+use millrace_metadata::moves::{MAX_MOVES_PER_BROKER, MAX_OPEN_MOVES_PER_BROKER, Traffic, moving};
 use millrace_metadata::{
     Assignment, Broker, BrokerRole, Change, Command, CommandResult, Entry, FinishReassignment, Image, LocalState,
     TopicIds, TopicRecord, apply, plan,
@@ -49,6 +49,12 @@ pub(super) struct World {
     /// The disk space that brokers report. A move does not finish while its receiver names it as waiting.
     pub(super) space: BTreeMap<i32, SpaceReport>,
     pub(super) finishes_moves: bool,
+    /// The partitions whose moves do not end, for no visible reason.
+    pub(super) stalled: BTreeSet<i32>,
+    /// The partitions that have no leader, although a replica is up.
+    pub(super) leaderless: BTreeSet<i32>,
+    /// Whether an executor has named a stuck move.
+    has_stuck: bool,
     /// The time that a move takes.
     pub(super) move_ms: u64,
     /// The time at which each metadata epoch began.
@@ -109,6 +115,9 @@ impl World {
             partition_bytes: 0,
             space: BTreeMap::new(),
             finishes_moves: true,
+            stalled: BTreeSet::new(),
+            leaderless: BTreeSet::new(),
+            has_stuck: false,
             move_ms: 100,
             epochs: BTreeMap::new(),
             leader: None,
@@ -146,7 +155,7 @@ impl World {
 
     /// Publishes the metadata, the reachable peers and the leaders to every broker. Each partition is led by its first
     /// replica that is up, unless `self.leader` overrides that.
-    fn publish(&mut self) {
+    pub(super) fn publish(&mut self) {
         let image = Arc::new(self.image.clone());
         for (id, side) in &self.sides {
             side.directory.publish_image(Arc::clone(&image));
@@ -155,6 +164,7 @@ impl World {
             for (number, known) in (0..).zip(&image.topic("t").unwrap().partitions) {
                 let chosen = self.leader.filter(|id| known.replicas.contains(id));
                 let leader = chosen.into_iter().chain(known.replicas.iter().copied()).find(|id| self.is_up(id.0));
+                let leader = leader.filter(|_| !self.leaderless.contains(&number));
                 hints.put(
                     tp(number),
                     leader.map(|leader| Hint { leader, epoch: 1, in_sync: known.replicas.clone().into() }),
@@ -165,12 +175,15 @@ impl World {
     }
 
     pub(super) fn command(&mut self, by: i32, command: Command) -> CommandResult {
+        self.has_stuck |=
+            matches!(&command, Command::Membership(MembershipCommand::Move { stuck, .. }) if !stuck.is_empty());
         let unreachable = self.image.brokers().keys().copied().filter(|id| !self.reaches(by, id.0)).collect();
         let planned = plan(&self.image.with_unreachable(unreachable), &mut TopicIds::new(1), command);
         if let Some(entry) = planned.entry {
             apply(&mut self.image, &entry).unwrap();
             self.epochs.insert(self.image.epoch(), self.ms);
-            assert!(Traffic::of(&self.image).busiest() <= MAX_MOVES_PER_BROKER);
+            let limit = if self.has_stuck { MAX_OPEN_MOVES_PER_BROKER } else { MAX_MOVES_PER_BROKER };
+            assert!(Traffic::of(&self.image).busiest() <= limit);
             self.publish();
         }
         planned.result
@@ -236,7 +249,9 @@ impl World {
             let image = self.image.clone();
             for (TopicPartition { topic, partition }, _, known) in moving(&image) {
                 let epoch = known.reassignment.as_ref().unwrap().epoch;
-                let is_copied = self.epochs[&epoch] + self.move_ms <= self.ms;
+                let is_copied = self.epochs[&epoch] + self.move_ms <= self.ms
+                    && !self.stalled.contains(&partition)
+                    && !self.leaderless.contains(&partition);
                 let waits =
                     |id| self.space.get(&id).is_some_and(|one| one.named.iter().any(|it| it.0 == tp(partition)));
                 if self.finishes_moves && is_copied && known.adding().iter().all(|id| self.is_up(id.0) && !waits(id.0))

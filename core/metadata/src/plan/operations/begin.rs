@@ -1,5 +1,5 @@
-//! Plans `Begin`. An operation that could never finish is refused at once, with an error that tells the operator what
-//! to do (membership P5).
+//! Plans `Begin`. An operator's request for which too few brokers would remain is refused at once, with an error that
+//! says what to do (membership P5).
 //!
 //! A request for an operation can be repeated safely. If an operation with the same aim is running, the request returns
 //! that operation's number, and may change its copy rate. If a decommission is requested again after it has ended, the
@@ -9,25 +9,23 @@
 //! supersedes a drain, since a drained broker may never return. At most 128 operations run at a time, and only one of
 //! them is a rebalance.
 //!
-//! The metadata command `Begin` refuses an operation that could never end, because:
-//!
-//! - no broker with data would remain,
-//! - too few brokers would remain for a partition's replicas, or for a witness that the operator has asked for,
-//! - the broker is unreachable, and so are all other replicas of one of its partitions.
+//! No operation begins that would leave no broker with data. A decommission or replacement is also refused if too few
+//! brokers would remain for a partition's replicas, or for a witness that the operator has asked for. A heal begins all
+//! the same, since no operator would read its refusal. A partition without a reachable replica prevents no operation.
 //!
 //! `__consumer_offsets` and `__transaction_state` lose replicas even without `reduce_replicas`, and a rebalance raises
 //! them towards their configured replication factors again. Producers see no error when a partition has fewer replicas,
 //! because `min.insync.replicas` is capped at the number of voters with data (rules R9 and R10).
 
+use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode};
 
 use crate::apply::apply_change;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{Ended, MembershipChange, MembershipResult, Operation, OperationKind};
-use crate::moves::{capacity, may_lower};
+use crate::moves::{lacks_receiver, lacks_witness_host, may_lower};
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::placement::may_share_data_brokers;
 use crate::plan::CommandPlan;
 use crate::topic::{Assignment, Topic};
 
@@ -173,29 +171,20 @@ fn check_kind(image: &Image, kind: OperationKind) -> Outcome<()> {
     }
 }
 
-/// Checks that every partition can do without the leaving broker `subject`. `image` must already contain the new
+/// Checks that enough brokers remain without the leaving broker `subject`. `image` must already contain the new
 /// operation.
 fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Outcome<()> {
     let brokers = image.data_brokers().count();
     if brokers == 0 {
         return invalid(format!("Broker {subject} cannot leave: no other broker would hold data. Add a broker first."));
     }
-    let is_stranded = |_: &Topic, known: &Assignment| {
-        let mut holders = known.involved().filter(|id| known.has_replica(*id));
-        known.replicas.contains(&subject) && holders.all(|id| image.is_unreachable(id))
-    };
-    if let Some(names) = named(image, is_stranded) {
-        let text = format!(
-            "Broker {subject} is unreachable, and no reachable broker has a replica of {names}. Start the broker, or \
-             delete these topics."
-        );
-        return Err(ItemError::new(ErrorCode::ReplicaNotAvailable, text));
+    if does_what_it_can(kind) {
+        return Ok(());
     }
     let remedy = "Add a broker first, or decommission with --reduce-replicas.";
     let holds_data = image.broker(subject).is_some_and(|broker| broker.holds_data());
     let is_short = |topic: &Topic, known: &Assignment| {
-        let target = known.target_replicas();
-        holds_data && target.len() > brokers && !may_lower(kind, topic) && target.len() > capacity(image, target)
+        holds_data && known.target_replicas().len() > brokers && !may_lower(kind, topic) && lacks_receiver(image, known)
     };
     if let Some(names) = named(image, is_short) {
         let text = format!(
@@ -203,20 +192,19 @@ fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Out
         );
         return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));
     }
-    // A witness that the operator has not asked for prevents neither a decommission nor a heal.
-    if holds_data && image.defaults().witness_placement.is_none() {
-        return Ok(());
-    }
-    let has_dedicated = image.staying_brokers().any(|broker| !broker.holds_data());
-    let shares = may_share_data_brokers(image);
     let loses_witness = |topic: &Topic, known: &Assignment| {
-        let has_spare = has_dedicated || (shares && brokers > known.target_replicas().len());
-        known.target_witness() == Some(subject) && !has_spare && !may_lower(kind, topic)
+        known.target_witness() == Some(subject) && lacks_witness_host(image, known, subject) && !may_lower(kind, topic)
     };
     named(image, loses_witness).map_or(Ok(()), |names| {
         let text = format!("Without broker {subject}, no broker can hold the witness of {names}. {remedy}");
         Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text))
     })
+}
+
+/// Whether the operation begins although too few brokers remain for some partitions.
+#[mutation(HealAllOrNothing => false)]
+fn does_what_it_can(kind: OperationKind) -> bool {
+    matches!(kind, OperationKind::Heal { .. })
 }
 
 /// Names the first few partitions that meet `condition`, for an error message, as in "t-0, t-1 and 7 more". Returns

@@ -6,9 +6,12 @@ use crate::entry::{Change, Entry};
 use crate::image::tests::broker;
 use crate::membership::OperationKind::{Drain, Heal, Rebalance, Replace};
 use crate::membership::{
-    Ended, FEATURE_LEVEL, MembershipChange, MembershipCommand, MembershipResult, Move, OperationKind,
+    Ended, FEATURE_LEVEL, MembershipChange, MembershipCommand, MembershipResult, Move, OperationKind, StuckMove,
 };
-use crate::moves::{Load, MAX_MOVES_PER_BROKER, Planner, Traffic, UnreachableBrokers, moving};
+use crate::moves::{
+    Load, MAX_MOVES_PER_BROKER, MAX_OPEN_MOVES_PER_BROKER, Planner, Shortage, Traffic, UnreachableBrokers, moving,
+    shortage,
+};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{Assignment, Broker, BrokerRole, CONSUMER_OFFSETS};
 
@@ -58,7 +61,7 @@ impl Cluster {
     /// Plans the operation's moves and submits them all. Only those within the per-broker limit begin.
     fn offer(&mut self, operation: u64) {
         let moves = self.planned(operation, UnreachableBrokers::default());
-        self.operate(MembershipCommand::Move { operation, moves }).unwrap();
+        self.operate(MembershipCommand::Move { operation, moves, stuck: Vec::new() }).unwrap();
     }
 
     /// Ends all reassignments, as the leaders of the partitions would.
@@ -131,10 +134,6 @@ fn an_operation_that_could_never_end_is_refused_with_its_partitions_and_the_reme
         refused(cluster.begin(Replace { old: BrokerId(1), new: BrokerId(9) })).0,
         ErrorCode::BrokerIdNotRegistered
     );
-    cluster.image = cluster.image.with_unreachable([BrokerId(1)].into());
-    assert!(
-        refused(cluster.begin(decommission(1, false))).1.contains("no reachable broker has a replica of t-0, t-1.")
-    );
     assert!(cluster.image.membership().operations.is_empty());
 }
 
@@ -184,7 +183,7 @@ fn a_late_move_does_not_undo_a_reassignment() {
     let wanted = ReassignPartition { topic: "t".to_owned(), partition: 0, replicas: Some(ids(&[5, 4, 1])) };
     cluster
         .run(Command::AlterReassignments(AlterReassignments { partitions: vec![wanted], allow_factor_change: true }));
-    cluster.operate(MembershipCommand::Move { operation, moves }).unwrap();
+    cluster.operate(MembershipCommand::Move { operation, moves, stuck: Vec::new() }).unwrap();
     assert_eq!(cluster.assignments("t")[0].target_replicas(), ids(&[5, 4, 1]));
 }
 
@@ -195,7 +194,11 @@ fn an_invalid_target_is_skipped() {
     let (step, epoch) = (cluster.planned(operation, UnreachableBrokers::default()).remove(0), cluster.image.epoch());
     for to in [&[][..], &[1, 3], &[1, 3, 3], &[1, 3, 9], &[1, 2, 4]] {
         cluster
-            .operate(MembershipCommand::Move { operation, moves: vec![Move { to: ids(to), ..step.clone() }] })
+            .operate(MembershipCommand::Move {
+                operation,
+                moves: vec![Move { to: ids(to), ..step.clone() }],
+                stuck: Vec::new(),
+            })
             .unwrap();
         assert_eq!(cluster.image.epoch(), epoch, "{to:?}");
     }
@@ -223,7 +226,7 @@ fn a_dead_receiver_is_replaced() {
     cluster.run(Command::RegisterBroker(broker(5)));
     let moves = cluster
         .planned(operation, UnreachableBrokers { avoided: [BrokerId(4)].into(), given_up: [BrokerId(4)].into() });
-    cluster.operate(MembershipCommand::Move { operation, moves }).unwrap();
+    cluster.operate(MembershipCommand::Move { operation, moves, stuck: Vec::new() }).unwrap();
     cluster.execute();
     assert!(cluster.assignments("t").iter().all(|one| one.replicas.contains(&BrokerId(5))));
 }
@@ -255,6 +258,53 @@ fn a_heal_neither_begins_nor_ends_for_a_broker_that_lives() {
     assert!(refused(cluster.operate(MembershipCommand::Finish(number))).1.contains("has returned"));
 }
 
+fn begin_heal(cluster: &mut Cluster, id: i32) -> u64 {
+    cluster.image = cluster.image.with_unreachable([BrokerId(id)].into());
+    cluster.begin(Heal { broker: BrokerId(id), start: cluster.image.start_of(BrokerId(id)).unwrap() }).unwrap()
+}
+
+fn first_shortage(cluster: &Cluster, name: &str) -> Option<Shortage> {
+    let topic = cluster.image.topic(name).unwrap();
+    shortage(&cluster.image, topic, &topic.partitions[0])
+}
+
+#[test]
+fn a_heal_begins_although_too_few_brokers_remain_for_a_partition() {
+    let mut wide = cluster(4, 3, 3);
+    wide.create_one(topic("wide", 1, 4)).unwrap();
+    let number = begin_heal(&mut wide, 2);
+    assert_eq!((first_shortage(&wide, "t"), first_shortage(&wide, "wide")), (None, Some(Shortage::Replica)));
+    assert_eq!(wide.planned(number, UnreachableBrokers::default()).len(), 3);
+    wide.begin(decommission(2, true)).unwrap();
+    assert_eq!(first_shortage(&wide, "wide"), None);
+    wide.execute();
+
+    let mut pairs = cluster(2, 1, 1);
+    pairs.run(Command::RegisterBroker(Broker { role: BrokerRole::Witness, ..broker(3) }));
+    pairs.create_one(topic("pairs", 1, 2)).unwrap();
+    begin_heal(&mut pairs, 3);
+    assert_eq!(first_shortage(&pairs, "pairs"), Some(Shortage::Witness));
+    pairs.run(Command::RegisterBroker(Broker { role: BrokerRole::Witness, ..broker(4) }));
+    assert_eq!(first_shortage(&pairs, "pairs"), None);
+}
+
+#[test]
+fn stuck_moves_leave_their_places_to_others_up_to_a_bound() {
+    let mut cluster = cluster(4, 30, 3);
+    let operation = cluster.begin(decommission(2, false)).unwrap();
+    let mut offer = |age: u64| {
+        let moves = cluster.planned(operation, UnreachableBrokers::default());
+        let stuck = moving(&cluster.image).map(|(at, _, known)| {
+            let epoch = known.reassignment.as_ref().unwrap().epoch - age;
+            StuckMove { topic: at.topic, partition: at.partition, epoch }
+        });
+        let stuck = stuck.collect();
+        cluster.operate(MembershipCommand::Move { operation, moves, stuck }).unwrap();
+        moving(&cluster.image).count()
+    };
+    assert_eq!([0, 1, 0, 0, 0, 0].map(&mut offer), [4, 4, 8, 12, 16, MAX_OPEN_MOVES_PER_BROKER]);
+}
+
 #[test]
 fn a_broken_rule_of_operations_is_noticed() {
     assert_noticed(
@@ -262,6 +312,8 @@ fn a_broken_rule_of_operations_is_noticed() {
         &[
             (Mutation::MoveUnguarded, a_late_move_does_not_undo_a_reassignment),
             (Mutation::MoveWithoutLimit, two_executors_stay_within_the_limit_of_a_broker),
+            (Mutation::StuckMoveKeepsPlace, stuck_moves_leave_their_places_to_others_up_to_a_bound),
+            (Mutation::HealAllOrNothing, a_heal_begins_although_too_few_brokers_remain_for_a_partition),
         ],
     );
 }

@@ -64,6 +64,18 @@ fn every_new_pair_has_a_witness_even_while_the_third_broker_is_down() {
 }
 
 #[test]
+fn witnesses_that_wait_for_a_lost_broker_do_not_hold_up_the_others() {
+    let mut cluster = with_pairs(2, 2 * i32::try_from(MAX_MOVES_PER_COMMAND).unwrap(), &[]);
+    join(&mut cluster, broker(3));
+    cluster.operate(MembershipCommand::AddWitnesses).unwrap();
+    join(&mut cluster, broker(4));
+    cluster.image = cluster.image.with_unreachable([BrokerId(3)].into());
+    cluster.operate(MembershipCommand::AddWitnesses).unwrap();
+    let placed = cluster.assignments("t").iter().filter(|one| one.target_witness() == Some(BrokerId(4))).count();
+    assert_eq!(placed, MAX_MOVES_PER_COMMAND);
+}
+
+#[test]
 fn a_witness_follows_each_move_and_undoes_none() {
     let mut cluster = with_pairs(3, 1, &[]);
     for to in [&[1][..], &[1, 2], &[1, 2, 3], &[2, 3], &[1, 3], &[3]] {

@@ -45,6 +45,8 @@ impl World {
         for operation in membership.operations.range(before.membership().last_operation + 1..).map(|(_, one)| one) {
             self.history.check(limits::check_heal(image, operation, was_disturbed));
         }
+        let now = self.micros();
+        self.history.check(self.operator.move_ages.check(image, now));
         self.watch_moves();
         let found = std::mem::take(&mut self.operator.found);
         for topic in image.topics().filter(|topic| topic.is_reassigned()) {

@@ -14,6 +14,7 @@ use millrace_types::TopicPartition;
 use crate::broker::{Event, Happening};
 use crate::invariant::bound::Bindings;
 use crate::invariant::in_sync::Found;
+use crate::invariant::limits::MoveAges;
 use crate::invariant::progress::Waits;
 use crate::queue::Micros;
 use crate::world::{Changes, World};
@@ -42,6 +43,7 @@ pub(in crate::world) struct Operator {
     pub(super) bindings: Bindings,
     /// The partitions that operations are reassigning, each with its state when the reassignment began.
     pub(super) found: BTreeMap<TopicPartition, Found>,
+    pub(super) move_ages: MoveAges,
     pub(super) waits: Waits,
     pub(in crate::world) changes: Changes,
 }

@@ -1,0 +1,105 @@
+//! The reasons why a move cannot advance, and their description for the operator (membership P9).
+
+use std::mem::discriminant;
+
+use millrace_metadata::Assignment;
+use millrace_metadata::moves::{Shortage, Space, shortage};
+use millrace_types::{BrokerId, TopicPartition};
+
+use super::context::OperationContext;
+
+/// The most partitions that a description names for one reason.
+const MAX_NAMED: usize = 5;
+
+/// The reason why a move cannot advance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MoveBlocker {
+    /// The partition has no reachable leader.
+    NoLeader(TopicPartition),
+    /// The move needs this broker, which is unreachable.
+    Unreachable(TopicPartition, BrokerId),
+    /// The disk of this broker has no room for so many bytes (membership P10).
+    NoSpace(TopicPartition, BrokerId, u64),
+    /// No broker is left for the partition's witness.
+    NoWitnessHost(TopicPartition),
+}
+
+impl MoveBlocker {
+    /// The reason why the partition cannot move to the replicas `to` now. A move that only reorders the replicas can
+    /// always begin.
+    pub(super) fn of(
+        context: OperationContext<'_>,
+        partition: TopicPartition,
+        known: &Assignment,
+        to: &[BrokerId],
+    ) -> Option<Self> {
+        let is_new = |id: &BrokerId| !known.replicas.contains(id);
+        let is_order = to.len() == known.replicas.len() && !to.iter().any(is_new) && to != known.replicas;
+        if !is_order && context.directory.leader(&partition).is_none() {
+            return Some(Self::NoLeader(partition));
+        }
+        let (topic, _) = context.find(partition)?;
+        if shortage(context.image, topic, known) == Some(Shortage::Witness) {
+            return Some(Self::NoWitnessHost(partition));
+        }
+        // The new replicas must be reachable. If the move lowers the replica count, so must all replicas that remain.
+        let mut needed = to.iter().filter(|id| is_new(id) || to.len() < known.replicas.len());
+        needed.find(|id| !context.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
+    }
+
+    /// The reason why a running move cannot advance.
+    pub(super) fn of_running(
+        context: OperationContext<'_>,
+        space: &Space,
+        partition: TopicPartition,
+        known: &Assignment,
+    ) -> Option<Self> {
+        Self::of(context, partition, known, known.target_replicas())
+            .or_else(|| Self::of_copies(space, partition, known))
+    }
+
+    /// The copy of a running move that waits for disk space, if there is one.
+    pub(super) fn of_copies(space: &Space, partition: TopicPartition, known: &Assignment) -> Option<Self> {
+        let waits = |id: &BrokerId| Some(Self::NoSpace(partition, *id, *space.waiting.get(&(partition, *id))?));
+        known.target_replicas().iter().find_map(waits)
+    }
+
+    const fn partition(self) -> TopicPartition {
+        match self {
+            Self::NoLeader(at) | Self::Unreachable(at, _) | Self::NoSpace(at, ..) | Self::NoWitnessHost(at) => at,
+        }
+    }
+
+    fn describe(self, context: OperationContext<'_>) -> String {
+        match self {
+            Self::NoWitnessHost(partition) => {
+                format!("No broker can hold the witness of partition {}. Add a broker.", context.name(partition))
+            }
+            Self::NoSpace(partition, broker, bytes) => context.directory.lack_of_space(broker, partition, bytes),
+            Self::NoLeader(partition) => {
+                let topic = context.find(partition).map_or("TOPIC", |(topic, _)| &*topic.name);
+                let topic = if topic.starts_with('-') { format!("-- {topic}") } else { topic.to_owned() };
+                format!("Partition {} has no leader. `millrace explain {topic}` shows why.", context.name(partition))
+            }
+            Self::Unreachable(partition, broker) => {
+                format!("Broker {broker} is unreachable, and partition {} needs it.", context.name(partition))
+            }
+        }
+    }
+}
+
+/// Describes each kind of reason among `blockers` once, with the partitions that it holds up.
+pub(super) fn describe_all(context: OperationContext<'_>, mut blockers: Vec<MoveBlocker>) -> Vec<String> {
+    let mut sentences = Vec::new();
+    while let Some(first) = blockers.first().copied() {
+        let alike: Vec<_> = blockers.extract_if(.., |one| discriminant(one) == discriminant(&first)).collect();
+        sentences.push(first.describe(context));
+        let names: Vec<_> = alike.iter().take(MAX_NAMED).skip(1).map(|one| context.name(one.partition())).collect();
+        let more = match alike.len().saturating_sub(MAX_NAMED) {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        sentences.extend((!names.is_empty()).then(|| format!("Also waiting for this: {}{more}.", names.join(", "))));
+    }
+    sentences
+}
