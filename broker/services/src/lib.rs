@@ -60,4 +60,5 @@ pub mod time;
 pub mod topic_list;
 pub mod trim;
 mod turns;
+mod unmovable;
 pub mod verdict;

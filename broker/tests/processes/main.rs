@@ -39,6 +39,7 @@ mod garbage_batches;
 mod garbage_requests;
 #[cfg(target_os = "linux")]
 mod growth;
+mod healing;
 mod http_keys;
 mod http_parameters;
 mod idle_groups;

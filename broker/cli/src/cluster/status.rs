@@ -38,8 +38,8 @@ fn health_lines(Verdict { status, causes, .. }: &Verdict) -> Vec<String> {
         return vec![name(status)];
     }
     let lines = causes.iter().flat_map(|one| {
-        let has_topics =
-            ["single-copy", "no-witness", "rack-spread"].contains(&one.kind.as_str()) && !one.topics.is_empty();
+        let has_topics = ["single-copy", "no-witness", "rack-spread", "replicas-stuck"].contains(&one.kind.as_str())
+            && !one.topics.is_empty();
         let topics = if has_topics { format!(": {}", one.topics.join(", ")) } else { String::new() };
         let label = if one.status == Status::Healthy { "note".to_owned() } else { name(&one.status) };
         [format!("{label}: {}{topics}", one.summary), format!("  > {}", one.advice)]

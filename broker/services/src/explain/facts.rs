@@ -10,6 +10,7 @@ use millrace_types::BrokerId;
 
 use crate::adoption::MirrorProgress;
 use crate::tiers::PartitionTiers;
+use crate::unmovable::Unmovable;
 
 /// The facts that all partitions of a topic share.
 #[derive(Debug, Clone)]
@@ -63,6 +64,8 @@ pub(super) struct PartitionFacts {
     pub(super) reports: BTreeMap<BrokerId, ReplicaReport>,
     /// The voters whose data directory has been replaced since they got their vote.
     pub(super) wiped: Vec<BrokerId>,
+    /// The reason why it cannot move off a broker that is down and leaving.
+    pub(super) unmovable: Option<Unmovable>,
     /// Where its records are, if the topic is tiered and the leader has answered.
     pub(super) tiers: Option<PartitionTiers>,
     /// Its state, if the topic is adopted.

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::facts::{PartitionFacts, TopicFacts};
 use crate::degraded;
+use crate::unmovable::{Reason, advice_to_delete};
 
 /// The health of a partition, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -223,6 +224,19 @@ impl<'a> Findings<'a> {
                 ));
                 format!("the repair of corrupt records on broker {id}")
             }
+        }
+    }
+
+    /// Describes why the partition stays on a broker that an operation removes.
+    pub(super) fn name_unmovable(&mut self) {
+        let Some(unmovable) = self.partition.unmovable else { return };
+        let (assignment, topics) = (&self.partition.assignment, std::slice::from_ref(&self.topic.name));
+        self.say(unmovable.summary("it") + ".");
+        let has_survivor = assignment.involved().any(|id| assignment.has_replica(id) && self.topic.is_running(id));
+        if unmovable.reason != Reason::NoLeader {
+            self.advise(unmovable.advice(topics));
+        } else if !has_survivor {
+            self.advise(format!("Start a broker with a replica.{}", advice_to_delete(topics)));
         }
     }
 

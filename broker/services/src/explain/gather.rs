@@ -22,6 +22,7 @@ use crate::degraded;
 use crate::error::ServiceError;
 use crate::status::has_majority;
 use crate::tiers::shown;
+use crate::unmovable::Unmovable;
 
 /// The answer of one broker.
 struct ReportedFacts {
@@ -89,6 +90,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             last_in_sync: directory.last_in_sync(&at).map(|brokers| brokers.to_vec()).unwrap_or_default(),
             wiped: wiped(image, assignment, &reports),
             reports,
+            unmovable: unmovable(directory, image, topic, at, &facts),
             tiers: tiers.partitions.remove(&number),
             mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
                 progress: it.progress(now),
@@ -98,6 +100,19 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         }
     });
     GatheredFacts { partitions: partitions.collect(), topic: facts, notes }
+}
+
+fn unmovable(
+    directory: &Directory,
+    image: &Image,
+    topic: &Topic,
+    at: TopicPartition,
+    facts: &TopicFacts,
+) -> Option<Unmovable> {
+    let (known, has_leader) = (topic.assignment(at.partition)?, directory.leader(&at).is_some());
+    let waits = |number| directory.observed().progress(number).is_some_and(|one| one.waits_for.is_some());
+    let mut down = known.involved().filter(|id| !facts.is_running(*id));
+    down.find_map(|id| Unmovable::of(image, topic, known, id, has_leader, waits))
 }
 
 /// Asks nobody unless the topic is adopted.

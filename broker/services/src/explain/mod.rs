@@ -103,6 +103,7 @@ fn explain(topic: &TopicFacts, partition: &PartitionFacts) -> PartitionExplanati
         Some(leader) => with_leader::explain(&mut findings, &leader),
         None => without_leader::explain(&mut findings),
     }
+    findings.name_unmovable();
     if let Some(mirror) = &partition.mirror {
         mirror::explain(&mut findings, mirror);
     }

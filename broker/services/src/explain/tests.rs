@@ -41,6 +41,7 @@ impl Fixture {
             last_in_sync: Vec::new(),
             reports: (1..=3).map(|id| (BrokerId(id), report.clone())).collect(),
             wiped: Vec::new(),
+            unmovable: None,
             tiers: None,
             mirror: None,
         };

@@ -23,6 +23,7 @@ use crate::caller::Caller;
 use crate::error::Reply;
 use crate::explain::{advice_for_reopening, advice_for_violation};
 use crate::tiers;
+use crate::unmovable::Unmovable;
 
 /// The health of a cluster, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -61,7 +62,7 @@ pub struct Cause {
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
     /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing`,
-    /// `no-witness`, `disk-filling`, `queue-full`, `too-many-keys` or `pool-full`.
+    /// `no-witness`, `disk-filling`, `queue-full`, `too-many-keys`, `replicas-stuck` or `pool-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -90,7 +91,7 @@ pub fn status(caller: &Caller) -> Reply<'_, Status> {
 pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
     let cause = |(problem, affected): (&Problem, &AffectedPartitions)| {
         let topics = affected.names(is_visible);
-        let (kind, broker, summary, advice) = words(problem, affected.partitions);
+        let (kind, broker, summary, advice) = words(survey, problem, affected.partitions, &topics);
         let advice = advice_for_tls(problem, &survey.brokers).unwrap_or(advice);
         let advice = advice_for_corruption(affected, is_visible) + advice.as_str();
         let status = match problem {
@@ -153,7 +154,7 @@ fn advice_for_corruption(affected: &AffectedPartitions, is_visible: &dyn Fn(&str
 /// The kind, the broker, the summary and the advice of a cause.
 type CauseText = (&'static str, Option<BrokerId>, String, String);
 
-fn words(problem: &Problem, count: u64) -> CauseText {
+fn words(survey: &Survey, problem: &Problem, count: u64, topics: &[String]) -> CauseText {
     let they = |one: &str, many: &str| partitions(count, one, many);
     let explain = || "`millrace explain TOPIC` shows what each partition waits for.".to_owned();
     match *problem {
@@ -166,7 +167,8 @@ fn words(problem: &Problem, count: u64) -> CauseText {
                 .to_owned(),
         ),
         Problem::Halted(id, ref why) => halted(id, why),
-        Problem::Down(id) => down(id, count),
+        Problem::Down(id) => down(survey, id, count),
+        Problem::Unmovable(one) => unmovable(one, count, topics),
         Problem::Degraded { broker, ref summary, ref advice, .. } => {
             ("broker-degraded", Some(broker), summary.clone(), advice.clone())
         }
@@ -284,15 +286,14 @@ fn switches(id: BrokerId, state: &str) -> CauseText {
     ("settings-differ", Some(id), format!("Broker {id} {state}"), advice.to_owned())
 }
 
-fn down(id: BrokerId, count: u64) -> CauseText {
+fn down(survey: &Survey, id: BrokerId, count: u64) -> CauseText {
     let effect = if count == 0 { String::new() } else { format!(": {} a replica", partitions(count, "lacks", "lack")) };
-    // A decommission would be refused if the other brokers are too few for the replicas.
-    let advice = format!(
-        "Start broker {id}, with an empty data directory, --broker-id {id} and --join if its disk is lost. Or let a new \
-         broker join, and give it the replicas: millrace cluster replace {id} NEW. If it runs already, keep \
-         its data, and look for refused certificates or keys in its log."
-    );
+    let advice = survey.for_down.get(&id).cloned().unwrap_or_default();
     ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
+}
+
+fn unmovable(one: Unmovable, count: u64, topics: &[String]) -> CauseText {
+    ("replicas-stuck", Some(one.broker), one.summary(partitions(count, "", "").trim_end()), one.advice(topics))
 }
 
 fn unknown_logs(id: BrokerId, count: u64, names: &str) -> CauseText {

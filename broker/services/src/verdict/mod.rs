@@ -6,6 +6,7 @@
 
 mod causes;
 mod electing;
+mod lost;
 mod report;
 mod room;
 mod stopping;

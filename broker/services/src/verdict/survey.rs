@@ -22,6 +22,7 @@ use crate::error::ServiceError;
 use crate::explain::Health;
 use crate::host::Pool;
 use crate::status::has_majority;
+use crate::unmovable::Unmovable;
 
 /// How long a survey is reused while no leader, in-sync set or session changes.
 const CACHE_TTL: Duration = Duration::from_secs(1);
@@ -40,6 +41,8 @@ pub(super) enum Problem {
     /// The metadata log of a broker has stopped, for this reason.
     Halted(BrokerId, String),
     Down(BrokerId),
+    /// An operation cannot move partitions off a broker that is down.
+    Unmovable(Unmovable),
     /// A broker works much worse than its peers, or is still drained for that.
     Degraded {
         broker: BrokerId,
@@ -130,6 +133,8 @@ pub(crate) struct Survey {
     /// The age in seconds of the newest restore point.
     pub(super) point_age: Option<u64>,
     pub(super) brokers: Brokers,
+    /// The advice for each broker that is down.
+    pub(super) for_down: BTreeMap<BrokerId, String>,
     /// The health of the worst partition of each topic that is not healthy.
     ill: BTreeMap<Arc<str>, Health>,
 }
@@ -245,10 +250,30 @@ impl Survey {
                 survey.ill.insert(Arc::clone(&topic.name), survey.health(&topic.name).max(Health::Slow));
             }
         }
+        survey.note_lost(directory, &image, &brokers);
         survey.note_mirrors(&image, reports);
         survey.note_switches(&image);
         survey.note_the_rest(reports);
         Self { brokers, ..survey }
+    }
+
+    /// Notes the partitions that cannot move off the brokers that are down, and the advice for these brokers.
+    fn note_lost(&mut self, directory: &Directory, image: &Image, brokers: &Brokers) {
+        let waits = |number| directory.observed().progress(number).is_some_and(|one| one.waits_for.is_some());
+        for id in brokers.down.iter().copied() {
+            let mut has_leaderless = false;
+            for topic in image.topics() {
+                let held = (0..).zip(&topic.partitions).filter(|(_, known)| known.involved().any(|host| host == id));
+                for (number, known) in held {
+                    let has_leader = brokers.leader(directory, TopicPartition::new(topic.id, number)).is_some();
+                    has_leaderless |= !has_leader;
+                    if let Some(unmovable) = Unmovable::of(image, topic, known, id, has_leader, waits) {
+                        self.note(Problem::Unmovable(unmovable), topic);
+                    }
+                }
+            }
+            self.for_down.insert(id, super::lost::advice(image, &brokers.down, id, has_leaderless));
+        }
     }
 
     /// Notes settings that differ, and the failing probes that no problem explains yet.
