@@ -51,6 +51,7 @@ mod kill_while_producing;
 mod kinds;
 mod kv_client;
 mod lag;
+mod levelling;
 mod locks;
 mod login;
 mod lost_markers;

@@ -120,6 +120,12 @@ pub enum Mutation {
     HealAllOrNothing,
     /// Membership P7: placement ignores the racks of a partition's other replicas.
     LoseRack,
+    /// Membership P7: placement takes all disks to have one size.
+    IgnoreDiskSizes,
+    /// Membership P11: any plan with a move is worth an automatic rebalance.
+    RebalanceForLittle,
+    /// Membership P11: an automatic rebalance follows the write rates of the moment.
+    ChaseWriteRates,
     /// I26: a broker is removed although it is still assigned to a partition or is an acceptor.
     RemoveNamed,
     /// I26: the directory of a removed broker registers again.

@@ -16,6 +16,7 @@ use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::placement::Note;
 use super::report::Fault;
 use super::survey::{AffectedPartitions, Brokers, Problem, Survey, survey};
 use crate::adoption::Alarm;
@@ -62,6 +63,7 @@ pub struct Cause {
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
     /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
     /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing`,
+    /// `broker-empty`, `broker-lopsided`, `outdated-records`, `unknown-rack`,
     /// `no-witness`, `disk-filling`, `queue-full`, `too-many-keys`, `replicas-stuck` or `pool-full`.
     pub kind: String,
     /// One line for people.
@@ -110,6 +112,14 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
     };
     let mut causes: Vec<Cause> = survey.problems.iter().map(cause).collect();
     causes.extend(survey.brokers.concerns().map(|(id, concern)| of_concern(id, concern, is_visible)));
+    causes.extend(survey.notes.iter().cloned().map(|Note { kind, broker, summary, advice }| Cause {
+        status: Status::Healthy,
+        kind: kind.to_owned(),
+        summary,
+        advice,
+        broker: broker.map(|id| id.0),
+        topics: Vec::new(),
+    }));
     causes.sort_by_key(|cause| Reverse(cause.status));
     let status = causes.first().map_or(Status::Healthy, |worst| worst.status);
     Verdict { status, causes, restore_point_age_seconds: survey.point_age }

@@ -6,7 +6,9 @@
 
 mod causes;
 mod electing;
+mod holdings;
 mod lost;
+mod placement;
 mod report;
 mod room;
 mod stopping;

@@ -14,6 +14,7 @@ use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::electing::is_electing;
+use super::placement::{Note, Placement};
 use super::report::{self, Corrupt, Fault, Report};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
@@ -135,6 +136,7 @@ pub(crate) struct Survey {
     pub(super) brokers: Brokers,
     /// The advice for each broker that is down.
     pub(super) for_down: BTreeMap<BrokerId, String>,
+    pub(super) notes: Vec<Note>,
     /// The health of the worst partition of each topic that is not healthy.
     ill: BTreeMap<Arc<str>, Health>,
 }
@@ -162,7 +164,11 @@ pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc
     let reports = report::gather(&caller.as_broker()).await;
     let has_majority = has_majority(caller, &directory.image());
     let now = caller.host.instant();
-    let make = move || Arc::new(Survey::at(now, &directory, reports, degraded::verdicts(&directory), has_majority));
+    let placement = Arc::clone(caller.state::<Arc<Placement>>());
+    let make = move || {
+        let notes = placement.notes(now, &directory.image(), &reports);
+        Arc::new(Survey { notes, ..Survey::at(now, &directory, reports, degraded::verdicts(&directory), has_majority) })
+    };
     let survey = caller.host.work(Pool::Blocking, make).await?;
     *last = Some((caller.host.instant(), generation, Arc::clone(&survey)));
     Ok(survey)

@@ -21,6 +21,7 @@ use super::context::OperationContext;
 use super::event::OperationsEffect;
 use super::execution::PLANNING_BUDGET;
 use super::survey::Survey;
+use crate::directory::Progress;
 
 /// The part of its fair bytes by which some broker must change, in percent.
 const LEAST_SHIFT: u64 = 10;
@@ -238,6 +239,19 @@ impl Running {
         }
         let ends = self.gives_way || self.advanced_at.after(STALL_TIMEOUT) <= now;
         self.is_halted = ends || self.unreachable_since.is_some();
+        if self.is_halted {
+            // No executor reports on a halted rebalance.
+            let mut progress = context.directory.observed().progress(self.number).unwrap_or(Progress {
+                executor: context.me,
+                partitions_left: 0,
+                bytes_left: 0,
+                time_left: None,
+                waits_for: None,
+            });
+            let cause = if ends { "It ends early." } else { "It pauses while a broker is unreachable." };
+            (progress.time_left, progress.waits_for) = (None, Some(cause.to_owned()));
+            context.directory.observed().set_progress(self.number, progress);
+        }
         if ends && self.next_ending <= now {
             self.next_ending = now.after(4 * context.settings.interval);
             tracing::debug!(

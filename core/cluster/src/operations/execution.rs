@@ -23,7 +23,6 @@
 //! unless the partition would then span fewer racks. While moves wait for room, it plans again every 3 s, and replaces
 //! a full receiver unless the operator has named that broker.
 //!
-//! A rebalance evens out stored bytes regardless of the disks' sizes, so its moves to a small disk can wait for room.
 //! While a new replica waits for room, further new replicas of the same partition wait too.
 
 use std::sync::Arc;
@@ -45,7 +44,7 @@ use crate::directory::{Liveness, Progress};
 
 /// The amount of work that `Planner::advance` may do in one step. It takes a few milliseconds, and must stay short
 /// because the same thread serves the sessions with other brokers.
-const PLANNING_BUDGET: usize = 50_000;
+pub(super) const PLANNING_BUDGET: usize = 50_000;
 
 /// If the metadata log commits nothing for this long after a proposal, the progress report says that the operation
 /// waits for the metadata log.
@@ -57,7 +56,8 @@ const REPLAN_INTERVAL: Duration = Duration::from_secs(3);
 /// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct PlanInputs {
-    leaving: Vec<OperationKind>,
+    /// The operations that remove brokers, and the automatic rebalance, which an operator may take over.
+    kinds: Vec<OperationKind>,
     receivers: Vec<BrokerId>,
     absent: UnreachableBrokers,
 }
@@ -160,7 +160,7 @@ impl Execution {
     fn follow(&mut self, context: OperationContext<'_>, absent: &UnreachableBrokers) {
         let kinds = context.image.membership().operations.values().map(|operation| operation.kind);
         let basis = PlanInputs {
-            leaving: kinds.filter(|kind| kind.leaving().is_some()).collect(),
+            kinds: kinds.filter(|kind| kind.leaving().is_some() || kind.is_automatic_rebalance()).collect(),
             receivers: context.image.data_brokers().map(|broker| broker.id).collect(),
             absent: absent.clone(),
         };
@@ -247,7 +247,7 @@ impl Execution {
         }
         let Stage::Planning(planner) = &mut self.stage else { return };
         let Some(plan) = planner.advance(PLANNING_BUDGET, &|partition| survey.load(partition)) else { return };
-        let Plan { mut moves, unplaced, first_unplaced } = plan;
+        let Plan { mut moves, unplaced, first_unplaced, .. } = plan;
         moves.iter_mut().for_each(|planned| survey.count_only_tails(planned));
         tracing::debug!(operation = operation.number, moves = moves.len(), unplaced, "planned an operation");
         if unplaced == 0 {

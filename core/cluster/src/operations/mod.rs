@@ -1,5 +1,5 @@
 //! Executes drains, decommissions, replacements and rebalances, and moves the replicas of a lost broker elsewhere
-//! (membership P1 to P10; `docs/design/membership.md#operations`).
+//! (membership P1 to P11; `docs/design/membership.md#operations`).
 //!
 //! [`Operations`] is the core, and every broker runs it. It stores nothing: the operations are in the metadata log, and
 //! the next step follows from the current metadata. The log checks each command again, so a core with an outdated view
@@ -11,6 +11,7 @@
 //! 2. Send [`OperationsEvent::Leader`] after the leader of a local replica has changed, or the replica was removed.
 //! 3. Deliver the messages of [`Subsystem::Operations`](crate::sessions::Subsystem::Operations).
 
+mod automatic;
 mod blocker;
 mod codec;
 mod context;

@@ -1,5 +1,6 @@
 //! Tests of the executors of several brokers.
 
+mod automatic;
 mod bad_partitions;
 mod world;
 
@@ -156,7 +157,7 @@ fn copies_that_run_out_of_space_stay_until_another_broker_has_capacity() {
 #[test]
 fn the_report_of_disk_space_follows_the_fields_that_earlier_releases_read() {
     let sizes = |space| Message::Sizes { token: 2, sizes: Vec::new(), space };
-    let full = sizes(Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)] }));
+    let full = sizes(Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)], capacity: 5 }));
     assert!(full.encode().body.starts_with(&sizes(None).encode().body));
     assert_eq!(Message::decode(full.encode().body).unwrap(), full);
 }
@@ -354,7 +355,7 @@ fn the_format_is_that_of_earlier_releases() {
     let progress =
         Progress { executor: BrokerId(3), partitions_left: 1, bytes_left: 2, time_left: Some(time), waits_for };
     let sizes = vec![Size { partition: tp(1), bytes: 3, skipped: 2, start: 4, end: 5 }];
-    let space = Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)] });
+    let space = Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)], capacity: 0 });
     let messages = [
         Message::Ask { token: 1, partitions: vec![tp(9)] },
         Message::Sizes { token: 2, sizes, space },
@@ -362,6 +363,13 @@ fn the_format_is_that_of_earlier_releases() {
         Message::Unreachable(vec![(BrokerId(2), time)]),
     ];
     let samples = messages.map(|message| message.encode().body);
-    let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok()?.encode().body);
+    let recode = |bytes: &[u8]| {
+        let mut message = Message::decode(bytes.to_vec().into()).ok()?;
+        // Earlier releases ignore the bytes that now hold the size of the disk.
+        if let Message::Sizes { space: Some(space), .. } = &mut message {
+            space.capacity = 0;
+        }
+        Some(message.encode().body)
+    };
     assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xff2f_832a_b93e_ee29);
 }

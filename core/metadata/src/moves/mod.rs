@@ -17,7 +17,7 @@ mod traffic;
 
 pub(crate) use self::aim::{capacity, may_lower, successor_of};
 pub use self::aim::{concerns, has_safer_witness, obstacle};
-pub use self::layout::{Load, REPLICA_BYTES};
+pub use self::layout::{Load, REPLICA_BYTES, Shift};
 pub use self::outage::{Shortage, is_remnant, shortage, sign_of_cut};
 pub(crate) use self::outage::{lacks_receiver, lacks_witness_host};
 pub use self::planner::{Plan, PlannedMove, Planner, Space, UnreachableBrokers};

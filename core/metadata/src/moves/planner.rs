@@ -14,6 +14,9 @@
 //! 4. The replicas are reordered so that each broker is the preferred leader of about as many partitions as the others.
 //!    With `auto.leader.rebalance.enable`, they take over at the end.
 //!
+//! An automatic rebalance levels only bytes, since the write rates of one second say little about the next. It plans no
+//! move that might never end: none to a disk without room, and none of a partition that is written too fast for it.
+//!
 //! A rebalance levels the load in only one plan, unless the set of brokers changes. Loads keep changing, so it would
 //! otherwise never end. The partitions' sizes and write rates are estimates, which the executor gets by asking the
 //! leaders twice, a second apart. A test plans for 200 random clusters, and checks that the moved bytes and the highest
@@ -23,12 +26,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::{BrokerId, TopicPartition};
 
 use super::aim::{capacity, concerns, has_safer_witness, least_replicas, may_lower, successor_of};
-use super::layout::{Item, Layout, Load};
+use super::layout::{Item, Layout, Load, Shift};
 use super::level::Balancer;
 use super::refill::{ReplicaNeed, refill, spread_leader, spread_racks};
+use super::traffic::MAX_MOVES_PER_BROKER;
 use crate::image::Image;
 use crate::membership::{Move, Operation, OperationKind};
 use crate::topic::{Assignment, Topic};
@@ -52,6 +57,8 @@ pub struct UnreachableBrokers {
 pub struct Space {
     /// The bytes that each broker can take. A broker that is not listed counts as having room for everything.
     pub rooms: BTreeMap<BrokerId, u64>,
+    /// The size of each disk, which is above 0. Earlier releases report none.
+    pub capacities: BTreeMap<BrokerId, u64>,
     /// The copies that wait for space, with the bytes that each lacks. They get another broker if one has room.
     pub waiting: BTreeMap<(TopicPartition, BrokerId), u64>,
 }
@@ -74,6 +81,8 @@ pub struct Plan {
     pub unplaced: u64,
     /// The first of the partitions counted in `unplaced`.
     pub first_unplaced: Option<TopicPartition>,
+    /// The brokers whose bytes the moves change.
+    pub shifts: Vec<Shift>,
 }
 
 /// The current phase of planning. Each phase iterates over a list, and its numbers are the current position in that
@@ -99,6 +108,8 @@ pub struct Planner {
     levels: bool,
     topics: Vec<Arc<Topic>>,
     layout: Layout,
+    /// The bytes of each of the layout's brokers before the first move.
+    before: Vec<u64>,
     needs: Vec<ReplicaNeed>,
     level: Balancer,
     phase: Phase,
@@ -118,6 +129,7 @@ impl Planner {
             absent,
             space: Space::default(),
             levels,
+            before: Vec::new(),
             needs: Vec::new(),
             level: Balancer::default(),
             phase: Phase::Read { topic: 0, partition: 0 },
@@ -125,12 +137,25 @@ impl Planner {
         }
     }
 
-    /// Makes the plan prefer brokers with disk space for the replicas that must go or are missing.
+    /// Creates the planner of an automatic rebalance that has not begun, to learn whether it is needed. It takes
+    /// only clearer gains than a real one, so that a large partition which was almost worth its move begins no other.
+    #[must_use]
+    pub fn trial(image: Arc<Image>, bytes_per_second: Option<u64>) -> Self {
+        let operation = Operation { number: 0, kind: OperationKind::AUTOMATIC_REBALANCE, bytes_per_second, moved: 0 };
+        let mut planner = Self::new(image, operation, UnreachableBrokers::default(), true);
+        planner.layout.largest_move = 0.6;
+        planner
+    }
+
+    /// Makes the plan fill the disks by their sizes, and prefer brokers with room for the replicas that must go or are
+    /// missing.
     #[must_use]
     pub fn with_space(mut self, space: Space) -> Self {
         for host in &mut self.layout.hosts {
             host.room = space.rooms.get(&host.id).copied().unwrap_or(u64::MAX);
         }
+        self.layout.weigh(&space.capacities);
+        self.layout.needs_room = self.operation.kind.is_automatic_rebalance();
         Self { space, ..self }
     }
 
@@ -148,7 +173,9 @@ impl Planner {
                 },
                 Phase::Leaders { item, has_changed } => (self.spread_leader(item, has_changed), 2),
                 Phase::Write(at) => (self.write(at, loads), PARTITION_WORK),
-                Phase::Done => return Some(std::mem::take(&mut self.plan)),
+                Phase::Done => {
+                    return Some(Plan { shifts: self.layout.shifts(&self.before), ..std::mem::take(&mut self.plan) });
+                }
             };
             (self.phase, budget) = (next, budget.saturating_sub(work));
         }
@@ -158,16 +185,18 @@ impl Planner {
     fn read(&mut self, at: usize, number: usize, loads: &dyn Fn(TopicPartition) -> Load) -> Phase {
         let Some(topic) = self.topics.get(at) else {
             self.layout.measure();
+            self.before = self.layout.hosts.iter().map(|host| host.load.bytes).collect();
             self.needs.sort_by_key(|need| Reverse(self.layout.items[need.item].load.bytes));
             return Phase::Refill(0);
         };
         let Some(known) = topic.partitions.get(number) else { return Phase::Read { topic: at + 1, partition: 0 } };
         let partition = TopicPartition::new(topic.id, i32::try_from(number).unwrap_or(i32::MAX));
         let hosts: Vec<usize> = known.target_replicas().iter().filter_map(|id| self.layout.position(*id)).collect();
-        let load = loads(partition).charged();
+        let measured = loads(partition).charged();
+        let load = Load { rate: if self.levels_rates() { measured.rate } else { 0 }, ..measured };
         self.layout.charge(&hosts, load);
         let need = self.need(topic, partition, known, &hosts);
-        if need.is_some() || (self.levels && known.reassignment.is_none()) {
+        if need.is_some() || (self.levels && known.reassignment.is_none() && !self.is_outrun_by(measured)) {
             self.needs.extend(need);
             let staying = known.target_witness().filter(|_| !self.moves_witness(known));
             let witness = staying.and_then(|id| self.layout.position(id));
@@ -175,6 +204,17 @@ impl Planner {
             self.layout.items.push(Item { partition, hosts, witness, needs_witness, load, is_changed: false });
         }
         Phase::Read { topic: at, partition: number + 1 }
+    }
+
+    #[mutation(ChaseWriteRates => true)]
+    fn levels_rates(&self) -> bool {
+        !self.operation.kind.is_automatic_rebalance()
+    }
+
+    /// Whether this is an automatic rebalance whose copy of a partition with this `load` might never catch up.
+    fn is_outrun_by(&self, load: Load) -> bool {
+        let rate = self.operation.bytes_per_second.filter(|_| self.operation.kind.is_automatic_rebalance());
+        rate.is_some_and(|rate| load.rate > rate / MAX_MOVES_PER_BROKER as u64)
     }
 
     /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,

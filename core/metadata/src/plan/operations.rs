@@ -26,6 +26,10 @@ type Targets = BTreeMap<TopicId, Vec<PartitionTarget>>;
 /// Ends the operation, and reassigns the partitions that it is still moving back to their previous replicas (membership
 /// P8).
 pub(super) fn cancel(image: &Image, number: u64) -> CommandPlan {
+    break_off(image, number, Ended::Cancelled)
+}
+
+fn break_off(image: &Image, number: u64, ended: Ended) -> CommandPlan {
     let operations = &image.membership().operations;
     let Some(operation) = operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Cancelled));
@@ -42,7 +46,7 @@ pub(super) fn cancel(image: &Image, number: u64) -> CommandPlan {
             targets.entry(topic).or_default().push(PartitionTarget { partition, replicas, witness, operation: None });
         }
     }
-    with_targets(Some(MembershipChange::EndOperation(number, Ended::Cancelled)), targets)
+    with_targets(Some(MembershipChange::EndOperation(number, ended)), targets)
 }
 
 /// Begins the moves that are still valid and within the limits, and skips the others.
@@ -127,6 +131,10 @@ pub(super) fn finish(image: &Image, number: u64) -> CommandPlan {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Done));
     };
+    if operation.kind.is_automatic_rebalance() {
+        // It may give way at any time. That does not count as a cancellation, which only an operator asks for.
+        return break_off(image, number, Ended::Done);
+    }
     if let Some(cause) = unfinished(image, operation) {
         return CommandPlan::refused(ErrorCode::InvalidRequest, &format!("Operation {number} cannot end. {cause}"));
     }

@@ -12,12 +12,17 @@ const HEAL: Catcher = Test("the tests of core/cluster/src/operations/");
 const TRUST: Catcher = Test("the tests of core/cluster/src/trust/");
 const LOG: Catcher = Test("the tests of core/metadata/src/log/");
 const PLAN: Catcher = Test("the tests of core/metadata/src/plan/");
+const MOVES: Catcher = Test("the tests of core/metadata/src/moves/");
 const GOSSIP: Catcher = Test("the tests of core/metadata/src/gossip/");
 
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::SendUnknownSubsystem, Test("the tests of core/cluster/src/sessions/")),
     (Cluster::HealInCut, HEAL),
     (Cluster::HealOnOwnView, HEAL),
+    (Cluster::RebalanceInTurmoil, HEAL),
+    (Cluster::ForgetCancel, HEAL),
+    (Cluster::RebalanceWithoutPause, HEAL),
+    (Cluster::LeaveRacks, Test("the tests of core/cluster/src/leaders/")),
     (Cluster::OneKey, Test("the tests of core/cluster/src/keys/")),
     (Cluster::AnyEcho, Test("the tests of core/cluster/src/keys/")),
     (Cluster::SerialTwice, Test("the tests of core/cluster/src/keys/")),
@@ -55,6 +60,9 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::StuckMoveKeepsPlace, PLAN),
     (Metadata::HealAllOrNothing, PLAN),
     (Metadata::LoseRack, Simulator),
+    (Metadata::IgnoreDiskSizes, MOVES),
+    (Metadata::RebalanceForLittle, MOVES),
+    (Metadata::ChaseWriteRates, MOVES),
     (Metadata::RemoveNamed, Simulator),
     (Metadata::RegisterRemoved, PLAN),
     (Metadata::NoWakeBySession, GOSSIP),

@@ -12,7 +12,7 @@ use millrace_replica::SpaceReport;
 use millrace_types::{BrokerId, Random};
 
 use super::world::World;
-use super::{decommission, outcomes};
+use super::{decommission, outcomes, waits_for};
 use crate::mutation::{Mutation, assert_noticed};
 
 const DELAY_MS: u64 = 20_000;
@@ -165,6 +165,7 @@ fn a_short_gap_only_halts_it() {
     world.finishes_moves = true;
     world.run(5_000);
     assert!(is_running(&world) && moving(&world.image).next().is_none());
+    assert_eq!(waits_for(&world, 1), "It pauses while a broker is unreachable.");
     world.set_down(3, false);
     world.run(10_000);
     assert!(outcomes(&world) == [Ended::Done] && world.held_by(5) >= 23);

@@ -58,7 +58,16 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
     if let Some(number) = removed_by(image, kind) {
         return Ok((number, Vec::new()));
     }
+    if kind.is_automatic_rebalance() && !membership.operations.is_empty() {
+        return invalid("An automatic rebalance does not begin beside another operation.");
+    }
     let rival = membership.operations.values().find(|other| other.kind.subject() == kind.subject());
+    if let Some(automatic) = rival.filter(|rival| rival.kind.is_automatic_rebalance()) {
+        // An operator's rebalance takes the automatic one over, with the moves that are under way.
+        check_kind(image, kind)?;
+        let taken = Operation { kind, bytes_per_second, ..automatic.clone() };
+        return Ok((taken.number, vec![MembershipChange::BeginOperation(taken)]));
+    }
     if let Some(same) = rival.filter(|rival| is_same_aim(rival.kind, kind)) {
         // Repeating a request can change the rate limit, or add the permission to reduce replicas. If the repeat omits
         // either option, the earlier value stays.
@@ -160,7 +169,7 @@ fn check_kind(image: &Image, kind: OperationKind) -> Outcome<()> {
             }
             invalid(format!("Broker {new} cannot replace broker {old}: one holds data, and the other is a witness."))
         }
-        OperationKind::Rebalance { replicas: Some(count) } if count == 0 || usize::from(count) > brokers => {
+        OperationKind::Rebalance { replicas: Some(count) } if usize::from(count) > brokers => {
             let text = format!("Partitions cannot have {count} replicas: {brokers} broker(s) can hold one.");
             Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text))
         }
