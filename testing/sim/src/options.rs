@@ -248,6 +248,7 @@ impl Options {
         }
         if profile == Profile::Membership {
             self.abandon_pairs(seed);
+            self.choose_levelling(seed);
         }
         if profile == Profile::Journals && seed % 4 == 3 {
             let rng = &mut SeededRng::new(!seed);

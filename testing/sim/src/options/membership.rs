@@ -106,6 +106,8 @@ pub struct MembershipOptions {
     pub lost_timeout: Option<Duration>,
     /// The percentage of discovery requests and gossip datagrams that are lost while faults are injected.
     pub loss_percent: u64,
+    /// Whether `auto.rebalance.enable` is on, and `leader.preferred.racks` names a rack.
+    pub levels_itself: bool,
 }
 
 impl MembershipOptions {
@@ -133,6 +135,13 @@ impl Options {
         let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
         if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
             own.old_level = u16::try_from(seed % u64::from(FEATURE_LEVEL)).unwrap_or(0);
+        }
+    }
+
+    /// Lets one cluster in five level itself.
+    pub(super) fn choose_levelling(&mut self, seed: u64) {
+        if let Some(own) = self.membership.as_mut().filter(|own| own.origin != Origin::OldRelease) {
+            own.levels_itself = seed >= FIRST_SEED_OF_ALL_LEVELS && seed % 5 == 4;
         }
     }
 
@@ -188,6 +197,7 @@ impl Options {
             actions: actions(rng, destroys, is_calm),
             lost_timeout: rng.chance(60).then_some(lost_timeout),
             loss_percent: if is_calm { 0 } else { rng.pick(&[0, 5, 30]) },
+            levels_itself: false,
         };
         self.cluster.brokers = first + usize::try_from(rng.between(2, 3)).unwrap_or(2);
         self.cluster.witnesses.clear();

@@ -173,6 +173,11 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     if let Some(timeout) = options.membership.as_ref().and_then(|membership| membership.lost_timeout) {
         values.push(("broker.lost.timeout.ms", timeout.as_millis().to_string()));
     }
+    if options.membership.as_ref().is_some_and(|membership| membership.levels_itself) {
+        values.push(("auto.rebalance.enable", true.to_string()));
+        values.push(("auto.rebalance.delay.ms", 1_000.to_string()));
+        values.push(("leader.preferred.racks", rack_name(0)));
+    }
     values.extend(options.cluster.lag_max.map(|lag| ("replica.lag.time.max.ms", lag.as_millis().to_string())));
     values.extend(options.membership.as_ref().map(|_| ("replica.move.reserve.bytes", RESERVE.to_string())));
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));

@@ -139,7 +139,12 @@ impl World {
             }
             Action::Rebalance => {
                 let replicas = self.fault_rng.pick(&[None, None, Some(2), Some(3)]);
-                self.begin_operation(OperationKind::Rebalance { replicas });
+                // A run is seldom calm for as long as the trials take, so begin the automatic kind here too.
+                let levels_itself = self.options.membership.as_ref().is_some_and(|own| own.levels_itself);
+                self.begin_operation(match replicas {
+                    None if levels_itself => OperationKind::AUTOMATIC_REBALANCE,
+                    _ => OperationKind::Rebalance { replicas },
+                });
             }
             Action::Cancel => {
                 let numbers: Vec<u64> = image.membership().operations.keys().copied().collect();
