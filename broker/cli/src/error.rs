@@ -115,11 +115,12 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             EXIT_UNREACHABLE,
             "The broker runs, but closes the connection. Its log has the reason. Does it need --client-config?",
         ),
-        ClientError::NoBroker { reason, .. } | ClientError::BrokerUnreachable { reason, .. }
-            if CLOSED_AT_ONCE.iter().any(|text| reason.contains(text)) =>
-        {
-            (EXIT_UNREACHABLE, TOO_MANY_CONNECTIONS)
-        }
+        ClientError::NoBroker { reason, .. } if is_closed_at_once(reason) => (EXIT_UNREACHABLE, TOO_MANY_CONNECTIONS),
+        ClientError::BrokerUnreachable { reason, .. } if is_closed_at_once(reason) => (
+            EXIT_UNREACHABLE,
+            "That broker may have too many connections: see max.connections.per.ip, max.connections and its log. Or let \
+             it advertise an address that this machine reaches: `millrace serve --advertise`.",
+        ),
         ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
             EXIT_UNREACHABLE,
             "Is a broker running there? Start one with `millrace serve`, or name another with --bootstrap.",
@@ -161,6 +162,10 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
         ClientError::Broker { code, .. } => advice_for_code(*code),
         _ => (EXIT_REFUSED, ""),
     }
+}
+
+fn is_closed_at_once(reason: &str) -> bool {
+    CLOSED_AT_ONCE.iter().any(|text| reason.contains(text))
 }
 
 fn advice_for_code(code: ErrorCode) -> (u8, &'static str) {
