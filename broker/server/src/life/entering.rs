@@ -127,13 +127,7 @@ pub(super) async fn enter(
     let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1) || data_dir.is_fresh();
     // The repairs below replace the evidence.
     let is_copy = super::store_hold::note_copy(config, &data_dir)?;
-    if !is_alone {
-        for fault in data_dir.rescue_journal(&mut Vec::new()).map_err(StartError::SharedJournal)? {
-            tracing::error!(%fault, "a file of the shared journal is set aside; its intact batches are replayed");
-        }
-    }
-    journals::heal(config, &data_dir)?;
-    data_dir.examine_journal().map_err(StartError::SharedJournal)?;
+    repair_journals(config, &data_dir, is_alone)?;
     let evidence = data_dir.restored()?;
     // Damaged metadata may have lost the other brokers.
     let (is_restored, is_alone) = (evidence.is_some(), is_alone && evidence != Some(Evidence::DamagedJournal));
@@ -154,6 +148,18 @@ pub(super) async fn enter(
         role: role.unwrap_or_default(),
         contacts,
     })
+}
+
+/// Repairs the journals. The directory is marked as restored if one of them has lost records.
+fn repair_journals(config: &Config, data_dir: &DataDir, is_alone: bool) -> Result<(), StartError> {
+    if !is_alone {
+        for fault in data_dir.rescue_journal(&mut Vec::new()).map_err(StartError::SharedJournal)? {
+            tracing::error!(%fault, "a file of the shared journal is set aside; its intact batches are replayed");
+        }
+    }
+    journals::heal(config, data_dir)?;
+    data_dir.examine_journal().map_err(StartError::SharedJournal)?;
+    Ok(())
 }
 
 /// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).
