@@ -243,7 +243,7 @@ impl Monitor {
             flush: self.disk_figure(),
             reports: up.filter_map(|(id, link)| Some((*id, link.report(now)?))).collect(),
             peers: peers.iter().filter(|peer| peer.is_registered).map(|peer| peer.broker).collect(),
-            drained: self.conditions.drained.or(undrained.map(|one| one.broker)),
+            drained: self.conditions.drained.or_else(|| undrained.map(|one| one.broker)),
             new_to: peers.iter().filter(|it| it.count == 0 && state.leads_nothing).map(|it| it.broker).collect(),
             newcomers: self.down_at.keys().copied().collect(),
             skew: self.clock.confirmed(now).map_or(0, |wall| raw.wall.saturating_sub(wall)),

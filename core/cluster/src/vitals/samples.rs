@@ -5,7 +5,8 @@
 //! - The time that the samples have reached in 6 of the last 8 s, and still reach. That shows a steady fault. A blip of
 //!   2 s can delay TCP for 3 s, so even two of them in a row do not count.
 //! - The seventh highest *peak* of the last 30 s, which shows repeated packet losses and pauses. A peak is a sample of
-//!   more than three times the lowest samples before and after it.
+//!   more than three times the lowest samples before and after it. Five peaks below 400 ms suffice, since the pings
+//!   meet only a few of a link's lost packets.
 //!
 //! One event makes one peak. A long peak includes those that end within 1.5 s after it, while the brokers reconnect and
 //! catch up.
@@ -30,6 +31,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 const WARM_UP: u64 = 12;
 /// Fewer peaks than these are the noise of an ordinary day.
 const PEAKS: usize = 7;
+const SHORT_PEAKS: usize = 5;
 /// A peak of this height is long, and includes those that end within [`AFTERMATH`].
 pub(super) const LONG: u32 = 400;
 const AFTERMATH: Duration = Duration::from_millis(1_500);
@@ -105,7 +107,9 @@ impl Peaks {
 
     /// The time that is reached repeatedly.
     pub(super) fn repeated(&self) -> u32 {
-        nth_highest(self.ended.iter().map(|(_, height)| *height).collect::<Vec<_>>(), PEAKS)
+        let all: Vec<u32> = self.ended.iter().map(|(_, height)| *height).collect();
+        let short: Vec<u32> = all.iter().copied().filter(|height| *height < LONG).collect();
+        nth_highest(all, PEAKS).max(nth_highest(short, SHORT_PEAKS))
     }
 }
 

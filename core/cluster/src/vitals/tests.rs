@@ -175,7 +175,7 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
         ("SlowLinks", 14, |it| {
             it.network = |a, b, _, size| Some(NEVER * u64::from((a == 1 || b == 1) && size > 1_400))
         }),
-        ("SlowLinks", 24, |it| {
+        ("SlowLinks", 19, |it| {
             it.network = |a, b, at, _| Some(200 * u64::from((a == 1 || b == 1) && at % 3_000 < 250))
         }),
         ("SlowLinks", 31, |it| it.network = |a, b, at, _| (a != 1 && b != 1 || at % 4_000 > 800).then_some(0)),
