@@ -387,7 +387,7 @@ SCENARIOS: dict[str, Step] = {
     "loss-10": relieved(lambda _: impair("numgen random mod 100 < 10"), window=15),
     "narrow-in": relieved(lambda _: detour([(1, 3), (2, 3)], rate="200kbit"), window=15),
     "narrow-out": relieved(lambda _: detour([(3, 1), (3, 2)], rate="200kbit"), window=15),
-    "short-cuts": relieved(lambda _: pulse(impair, drop, 0.8, 3.5), window=20),
+    "short-cuts": relieved(lambda _: pulse(impair, drop, 0.8, 3), window=20),
     "large-packets": relieved(lambda _: impair("meta length > 1400"), window=15),
     "pauses": relieved(pauses),
     "cut-link": partial(transacted, fault=lambda: drop("iifname b1 oifname b3", "iifname b3 oifname b1")),

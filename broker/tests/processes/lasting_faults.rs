@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
 use millrace_protocol::{BatchBuilder, Codec};
@@ -11,7 +10,7 @@ use tempfile::{TempDir, tempdir};
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::shell::Shell;
-use crate::common::{Broker, Starting, command, produce_request, until};
+use crate::common::{Broker, Starting, command, poll, produce_request, until};
 
 const NIGHT_SECONDS: u64 = 8 * 3_600;
 const INVALID_TIMESTAMP: i16 = 32;
@@ -61,16 +60,22 @@ fn await_text(broker: &Broker, field: &str, text: &str) {
 fn a_few_stalls_drain_nobody() {
     let cluster = three_brokers();
     cluster.await_in_sync(1, "t", 3);
-    // The pauses are the fault. The first covers the warm-up of the samples, and the last the time for a verdict.
-    let calm = || sleep(Duration::from_secs(4));
+    let stays_undrained = |millis| {
+        let is_drained = || (cluster.metric(1, "millrace_broker_drained") > 0.0).then_some(());
+        assert_eq!(poll(Duration::from_millis(millis), Duration::from_millis(50), is_drained), None);
+    };
+    // This covers the warm-up of the samples, and later the time for a verdict.
+    let calm = || {
+        stays_undrained(4_000);
+        assert_eq!(cause(cluster.broker(1), "broker-degraded"), None);
+    };
     calm();
     for (id, millis) in [(3, 700), (2, 700), (3, 2_000)] {
         cluster.broker(id).pause();
-        sleep(Duration::from_millis(millis));
+        stays_undrained(millis);
         cluster.broker(id).resume();
         calm();
     }
-    assert_eq!(cause(cluster.broker(1), "broker-degraded"), None);
 }
 
 #[test]
