@@ -8,6 +8,7 @@ use millrace_services::command::Command;
 use serde_json::{Value, json};
 
 use super::CliResult;
+use super::admin::read;
 use super::connect::{print, table};
 use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
@@ -80,7 +81,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
         if flag.is_empty() && settings.admin.is_none() && (has_bootstrap || settings.bootstrap.is_some()) {
             let asked = addresses.join(",");
             super::complain(&format!(
-                "`partition describe` uses no bootstrap address, and asks {asked}. --admin names others."
+                "this request needs an admin interface, and goes to {asked}. --admin names others."
             ));
         }
         addresses
@@ -100,16 +101,27 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             let of_file = settings.bootstrap.as_deref().filter(|_| settings.admin.is_none());
             let variable = std::env::var("MILLRACE_BOOTSTRAP").ok().filter(|addresses| !addresses.trim().is_empty());
             let default = variable.as_deref().or(of_file).filter(|_| admin.is_none());
-            let forced = if let Some(bootstrap) = bootstrap.as_deref().or(default) {
-                let (survivor, command) =
-                    (voters.first().copied(), Command { method: "POST".into(), path, body: Some(body) });
-                // The broker's own time limit ends the request, so that the client does not repeat it.
-                let (status, body) =
-                    kafka_route::request(bootstrap, survivor, settings, timeout, timeout, false, &command)?;
-                super::admin::read(bootstrap, status, body)?
-            } else {
-                let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
-                HttpClient::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?
+            let command = Command { method: "POST".to_owned(), path, body: Some(body) };
+            let routed = bootstrap.as_deref().or(default).map(|at| {
+                // The extra time lets the broker's own limit end the request, so that the client does not repeat it.
+                let (survivor, work) = (voters.first().copied(), timeout);
+                let (status, body) = kafka_route::request(at, survivor, settings, timeout, work, false, &command)?;
+                read(at, status, body)
+            });
+            let forced = match routed {
+                Some(result) if !result.as_ref().is_err_and(|error| error.to_string().contains("older release")) => {
+                    result?
+                }
+                // An older broker takes the request only at its admin interface.
+                Some(Err(error)) if bootstrap.is_some() && admin.is_none() => {
+                    return Err(
+                        CliError::with_code(error.code, format!("{error}\n  Name a survivor with --admin.")).into()
+                    );
+                }
+                _ => {
+                    let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
+                    HttpClient::new(&url, settings, timeout)?.ask("POST", &command.path, command.body.as_ref())?
+                }
             };
             print(args.json, &forced, || text_of(&forced))?;
         }

@@ -58,7 +58,7 @@ pub(crate) struct ForcedConfiguration {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(force, RouteAccess::Cluster(Operation::Alter))]
+    vec![Route::new(force, RouteAccess::Cluster(Operation::Alter)).for_commands()]
 }
 
 /// Makes a partition continue without its lost voters. Only the brokers in `voters` vote from now on, and records that
