@@ -5,6 +5,7 @@ use millrace_metadata::membership::OperationKind;
 use millrace_metadata::moves::{Shortage, shortage};
 use millrace_metadata::{Assignment, Image, Topic, is_internal};
 use millrace_types::BrokerId;
+use millrace_types::shell::fill;
 
 /// The reason why a partition stays on the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,10 +75,10 @@ impl Unmovable {
                 advice_to_delete(topics)
             ),
             Reason::NoLeader => {
-                let topic = operands(&[topics.first().map_or("TOPIC", String::as_str)]);
-                format!(
-                    "Start the brokers that are down. `millrace explain {topic}` shows the remedies if they are lost."
-                )
+                let topic = topics.first().map_or("TOPIC", String::as_str);
+                let text =
+                    "Start the brokers that are down. `millrace explain TOPIC` shows the remedies if they are lost.";
+                fill(text, &[("TOPIC", topic)])
             }
             Reason::Short(_) if self.may_decommission => format!(
                 "Start broker {broker}, or let a new broker join. Or accept fewer voters: `millrace cluster \

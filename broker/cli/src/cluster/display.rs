@@ -124,7 +124,10 @@ pub(super) fn progress(operation: &Operation) -> String {
         (OperationState::Running, Some(progress)) => progress,
     };
     let mut text = match (operation.kind, progress.partitions_left) {
-        (Kind::Drain, 0) => "drained, until the broker restarts or `millrace cluster undrain`".to_owned(),
+        (Kind::Drain, 0) => {
+            let broker = operation.broker.map_or_else(|| "BROKER".to_owned(), |id| id.to_string());
+            format!("drained, until the broker restarts or `millrace cluster undrain {broker}`")
+        }
         (Kind::Drain, left) => format!("{} to hand over", counted(left, "leadership")),
         (_, left) => format!("{moved}, {} to go, {} to copy", HumanCount(left), DecimalBytes(progress.bytes_left)),
     };

@@ -52,6 +52,7 @@ fn text(status: &ClusterStatus) -> Vec<String> {
     let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let upgrade = match (status.finalized, &status.outdated_brokers[..]) {
         (true, _) => "finalized".to_owned(),
+        (false, _) if status.acceptors.is_empty() => "this broker has not joined a cluster yet".to_owned(),
         (false, []) => "all brokers are upgraded, and `millrace cluster finalize` ends the upgrade".to_owned(),
         (false, outdated) => format!("not finalized, since these brokers are not upgraded: {}", list(outdated)),
     };
@@ -75,7 +76,7 @@ fn text(status: &ClusterStatus) -> Vec<String> {
     for broker in status.brokers.iter().filter(|broker| !broker.set_aside.is_empty()) {
         let (id, partitions) = (broker.id, broker.set_aside.join(", "));
         lines.push(format!(
-            "ALARM: broker {id} has set committed records of {partitions} aside; run `millrace restore list` there"
+            "ALARM: broker {id} has set committed records of {partitions} aside; run `millrace restore list DIR` there"
         ));
     }
     let heads = "BROKER ADDRESS PEER RACK ROLE STATE REACHABLE GOSSIP LEADERS REPLICAS STORED ON-DISK WRITES";

@@ -4,6 +4,7 @@ use indicatif::HumanCount;
 use millrace_cluster::Liveness;
 use millrace_node::api::reports::DiskFault;
 use millrace_types::BrokerId;
+use millrace_types::shell::fill;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -99,7 +100,7 @@ impl<'a> Findings<'a> {
     }
 
     pub(super) fn advise(&mut self, advice: String) {
-        push_once(&mut self.written.advice, advice);
+        push_once(&mut self.written.advice, fill(&advice, &[("TOPIC", &self.topic.name)]));
     }
 
     /// Records a problem of severity `health`. If it is worse than all earlier ones, the summary becomes "It waits for
@@ -176,7 +177,6 @@ impl<'a> Findings<'a> {
     }
 
     fn name_fault(&mut self, id: BrokerId, fault: DiskFault) -> String {
-        let name = &self.topic.name;
         let violation = self.partition.reports.get(&id).and_then(|report| report.violation.as_ref());
         if let Some(violation) = violation.filter(|_| fault == DiskFault::Failed) {
             self.say(format!("Broker {id} has stopped its replica at a violated invariant: {violation}."));
@@ -192,7 +192,7 @@ impl<'a> Findings<'a> {
             DiskFault::Full => {
                 self.say(format!("The disk of broker {id} is full."));
                 self.advise(format!(
-                    "Make room on broker {id}, for example with `millrace topic alter {name} --config \
+                    "Make room on broker {id}, for example with `millrace topic alter TOPIC --config \
                      retention.bytes=SIZE`, which deletes old records if the topic's cleanup.policy has `delete`."
                 ));
                 format!("room on the disk of broker {id}")
@@ -212,15 +212,15 @@ impl<'a> Findings<'a> {
                 self.advise(format!(
                     "Read the errors in the log of broker {id}, repair its disk, and restart it. If the only replica \
                      is corrupt, restore its segment from a copy, or give up the corrupt batches with `millrace topic \
-                     alter {name} --config unclean.recovery.strategy=after:0`."
+                     alter TOPIC --config unclean.recovery.strategy=after:0`."
                 ));
                 format!("a restart of broker {id} on a sound disk")
             }
             DiskFault::Corrupt => {
                 self.say(format!("Broker {id} has corrupt records, which only a good copy can repair."));
-                self.advise(format!(
-                    "If no replica has them, give up only those records with `millrace topic alter {name} --config \
-                     unclean.recovery.strategy=after:0`."
+                self.advise(String::from(
+                    "If no replica has them, give up only those records with `millrace topic alter TOPIC --config \
+                     unclean.recovery.strategy=after:0`.",
                 ));
                 format!("the repair of corrupt records on broker {id}")
             }

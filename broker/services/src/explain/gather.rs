@@ -131,7 +131,8 @@ fn stray_write(adoption: &adoption::BrokerReports, topic: &Topic, numbers: &Rang
 fn set_aside(directory: &Directory, id: BrokerId, topic: &Topic, numbers: &Range<i32>) -> Vec<String> {
     let note = |at: TopicPartition| {
         format!(
-            "Partition {} has lost committed records. Broker {id} has set them aside: run `millrace restore list` there.",
+            "Partition {} has lost committed records. Broker {id} has set them aside: run `millrace restore list DIR` \
+             there.",
             at.partition
         )
     };

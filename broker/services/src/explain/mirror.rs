@@ -9,7 +9,7 @@ use super::findings::{Findings, Health, records};
 use crate::adoption::MirrorState;
 
 pub(super) fn explain(findings: &mut Findings<'_>, mirror: &MirrorFacts) {
-    let (name, progress) = (&findings.topic.name, &mirror.progress);
+    let progress = &mirror.progress;
     let lag = if progress.unknown > 0 { "an unknown number of records".to_owned() } else { records(progress.lag) };
     let fact = match progress.state {
         MirrorState::Promoted | MirrorState::Unknown => return,
@@ -31,8 +31,8 @@ pub(super) fn explain(findings: &mut Findings<'_>, mirror: &MirrorFacts) {
         }
         MirrorState::Stopped => {
             findings.wait(Health::Stopped, "a promotion or a new copy");
-            findings.advise(format!("`millrace adopt promote {name} --accept-loss` keeps the records that are here."));
-            findings.advise(format!("`millrace adopt recopy {name}` replaces them by those of the source."));
+            findings.advise("`millrace adopt promote TOPIC --accept-loss` keeps the records that are here.".to_owned());
+            findings.advise("`millrace adopt recopy TOPIC` replaces them by those of the source.".to_owned());
             format!("The mirror has stopped, and stays readable: {}.", mirror.cause.as_deref().unwrap_or_default())
         }
     };

@@ -15,7 +15,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
     if tiers.unexplained_objects > 0 {
         let count = tiers.unexplained_objects;
         sizes = format!(
-            "{sizes} {count} objects may have records that the log lacks; `millrace remote check` lists them, and `millrace topic restore` brings back those of a restore point."
+            "{sizes} {count} objects may have records that the log lacks; `millrace remote check URL` lists them, and `millrace topic restore` brings back those of a restore point."
         );
     }
     if let Some(cause) = &tiers.problem {

@@ -57,8 +57,8 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
     }
     if findings.partition.reports.get(&leader).is_some_and(|report| report.has_too_many_keys) {
         findings.say(format!("Broker {leader} refuses all writes, since the keys exceed the topic's limit."));
-        let name = &findings.topic.name;
-        findings.advise(format!("Raise it: `millrace topic alter {name} --config conditional.append.max.bytes=SIZE`."));
+        findings
+            .advise("Raise it: `millrace topic alter TOPIC --config conditional.append.max.bytes=SIZE`.".to_owned());
         findings.wait(Health::Unwritable, "more memory for its keys (conditional.append.max.bytes)");
     }
     if let Some(awaited) = findings.name_faults(leader) {
@@ -149,13 +149,13 @@ fn check_contact(findings: &mut Findings<'_>, leader: BrokerId, id: BrokerId) ->
 }
 
 fn check_min_in_sync(findings: &mut Findings<'_>, in_sync: usize) {
-    let (assignment, name) = (&findings.partition.assignment, &findings.topic.name);
+    let assignment = &findings.partition.assignment;
     // The setting is capped at the number of replicas, as in Kafka.
     let needed = findings.topic.min_in_sync.min(assignment.replicas.len()).min(assignment.target_replicas().len());
     if in_sync < needed {
         findings.say(format!("Writes with acks=all are refused while fewer than {needed} replicas are in sync."));
         findings.advise(format!(
-            "`millrace topic alter {name} --config min.insync.replicas={in_sync}` accepts writes again, with fewer \
+            "`millrace topic alter TOPIC --config min.insync.replicas={in_sync}` accepts writes again, with fewer \
              copies of each record."
         ));
         findings

@@ -93,21 +93,21 @@ fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
 
 /// Names the way on if all replicas have lost their disks. An only replica returns from the store by itself (rule B22).
 fn advise_restore(findings: &mut Findings<'_>) {
-    let (name, partition) = (&findings.topic.name, findings.partition);
+    let partition = findings.partition;
     let assignment = &partition.assignment;
     let is_lost =
         |id: &BrokerId| partition.wiped.contains(id) && partition.reports.get(id).is_some_and(|one| one.log_end == 0);
     if assignment.reassignment.is_none() && assignment.replicas.len() > 1 && assignment.replicas.iter().all(is_lost) {
-        findings.advise(format!(
+        findings.advise(String::from(
             "Only if all old disks are lost for good: first recover the topic's partitions that still have a replica. \
-             Stop its clients, run `millrace backup create`, and then `millrace topic restore {name} --replace --before \
-             now --accept-loss`. A topic without a backup must be deleted and created again."
+             Stop its clients, run `millrace backup create --accept-loss`, and then `millrace topic restore TOPIC \
+             --replace --before now --accept-loss`. A topic without a backup must be deleted and created again.",
         ));
     }
 }
 
 fn advise_force(findings: &mut Findings<'_>, able: &[BrokerId]) {
-    let (name, partition) = (&findings.topic.name, findings.partition);
+    let partition = findings.partition;
     let assignment = &partition.assignment;
     // The target of a move keeps what it has copied of an only replica whose disk is lost.
     let is_source_lost =
@@ -115,10 +115,10 @@ fn advise_force(findings: &mut Findings<'_>, able: &[BrokerId]) {
     let candidates = if is_source_lost && able.is_empty() { assignment.target_replicas() } else { able };
     let survivors = candidates.iter().filter(|id| assignment.has_replica(**id) && findings.topic.is_running(**id));
     let survivors: Vec<String> = survivors.map(ToString::to_string).collect();
-    if let Some(first) = survivors.first() {
+    if !survivors.is_empty() {
         findings.advise(format!(
-            "Only if the other replicas are lost for good: `millrace partition force {name} {} --voters {} \
-             --accept-loss`, sent to broker {first}, continues without them and may lose acknowledged records.",
+            "Only if the other replicas are lost for good: `millrace partition force TOPIC {} --voters {} \
+             --accept-loss` continues without them and may lose acknowledged records.",
             partition.number,
             survivors.join(",")
         ));

@@ -13,6 +13,7 @@ use millrace_cluster::concern::{Concern, Restart};
 use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::BrokerId;
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::shell::fill;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -96,6 +97,9 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
         let (kind, broker, summary, advice) = words(survey, problem, affected.partitions, &topics);
         let advice = advice_for_tls(problem, &survey.brokers).unwrap_or(advice);
         let advice = advice_for_corruption(affected, is_visible) + advice.as_str();
+        // Other causes can list topics beside the one that their remedy would change.
+        let is_explained = matches!(problem, Problem::NoLeader | Problem::Unwritable | Problem::Mirror(_));
+        let advice = if is_explained { about_first(&topics, &advice) } else { advice };
         let status = match problem {
             _ if affected.corrupt.iter().any(|(_, _, corrupt)| corrupt.refuses_load) => Status::Unavailable,
             Problem::NoMajority | Problem::NoLeader | Problem::Unwritable => Status::Unavailable,
@@ -132,8 +136,14 @@ pub(super) fn of_concern(id: BrokerId, concern: &Concern, is_visible: &dyn Fn(&s
         Some(topic) if !is_visible(&topic) => (summary.replace(&format!("Topic:{topic}"), "a topic"), Vec::new()),
         topic => (summary, Vec::from_iter(topic)),
     };
+    let advice = about_first(&topics, &advice);
     let status = if is_note { Status::Healthy } else { Status::Degraded };
     Cause { status, kind, summary: format!("On broker {id}, {summary}"), advice, broker: Some(id.0), topics }
+}
+
+/// Names the first of `topics` in the commands of `advice`.
+fn about_first(topics: &[String], advice: &str) -> String {
+    topics.first().map_or_else(|| advice.to_owned(), |topic| fill(advice, &[("TOPIC", topic)]))
 }
 
 /// A broker that TLS locks out seems to be down, but its disk is not the cause.
@@ -202,7 +212,7 @@ fn words(survey: &Survey, problem: &Problem, count: u64, topics: &[String]) -> C
             "records-set-aside",
             Some(id),
             format!("{} lost committed records, which broker {id} has set aside", they("has", "have")),
-            format!("Run `millrace restore list` on broker {id}."),
+            format!("Run `millrace restore list DIR` on broker {id}, with its data directory."),
         ),
         Problem::UnknownLogs(id, logs, ref names) => unknown_logs(id, logs, names),
         Problem::Behind(id) => behind(id, count),
@@ -286,7 +296,7 @@ fn no_witness(is_coming: bool, count: u64) -> CauseText {
 }
 
 fn differs(key: &str) -> CauseText {
-    let advice = format!("Give all the same configuration, or run: millrace cluster config --set {key}=VALUE.");
+    let advice = format!("Give all the same configuration, or run `millrace cluster config --set {key}=VALUE`.");
     ("settings-differ", None, format!("The brokers have different values of {key}"), advice)
 }
 
@@ -309,8 +319,8 @@ fn unmovable(one: Unmovable, count: u64, topics: &[String]) -> CauseText {
 fn unknown_logs(id: BrokerId, count: u64, names: &str) -> CauseText {
     let summary = format!("Broker {id} keeps logs of topics that the metadata lack, {count} in all: {names}");
     let advice = format!(
-        "They are folders in topics/ on broker {id}. `millrace restore print` prints the records of their .log files. \
-         Remove or move a folder once you no longer need it."
+        "They are folders in topics/ on broker {id}. `millrace restore print FILE` prints the records of their .log \
+         files. Remove or move a folder once you no longer need it."
     );
     ("unknown-logs", Some(id), summary, advice)
 }
@@ -335,7 +345,8 @@ fn reopening(id: BrokerId, why: &str, count: u64) -> CauseText {
 }
 
 fn link() -> CauseText {
-    let advice = "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.";
+    let advice = "`millrace adopt status` names the cause. If the source is retired, first keep any mirrors as they \
+        are with `millrace adopt promote --all --accept-loss`. Then run `millrace adopt end --waive source`.";
     ("link-failing", None, "The link to the source keeps failing".to_owned(), advice.to_owned())
 }
 

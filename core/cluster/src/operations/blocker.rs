@@ -4,6 +4,7 @@ use std::mem::discriminant;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::moves::{Shortage, Space, shortage};
+use millrace_types::shell::fill;
 use millrace_types::{BrokerId, TopicPartition};
 
 use super::context::OperationContext;
@@ -78,8 +79,8 @@ impl MoveBlocker {
             Self::NoSpace(partition, broker, bytes) => context.directory.lack_of_space(broker, partition, bytes),
             Self::NoLeader(partition) => {
                 let topic = context.find(partition).map_or("TOPIC", |(topic, _)| &*topic.name);
-                let topic = if topic.starts_with('-') { format!("-- {topic}") } else { topic.to_owned() };
-                format!("Partition {} has no leader. `millrace explain {topic}` shows why.", context.name(partition))
+                let advice = fill("`millrace explain TOPIC` shows why.", &[("TOPIC", topic)]);
+                format!("Partition {} has no leader. {advice}", context.name(partition))
             }
             Self::Unreachable(partition, broker) => {
                 format!("Broker {broker} is unreachable, and partition {} needs it.", context.name(partition))
