@@ -260,7 +260,7 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     let mut first = Background::start(cluster.broker(1), "cluster decommission 4 --rate 50MB/s");
     first.says("operation 2 (decommission broker 4) has begun");
     signal(first.0.id(), Signal::INT);
-    first.says("`millrace cluster cancel 2` cancels it");
+    first.says("`millrace cluster cancel 2 --admin 127.0.0.1:");
     assert_eq!(wait(&mut first.0).signal(), Some(2));
     let (_, operation) = get(&cluster, 2, "cluster/operations/2");
     assert_eq!((&operation["state"], &operation["bytes_per_second"]), (&json!("running"), &json!(50_000_000)));
