@@ -71,6 +71,7 @@ mod reassign;
 mod records;
 mod redundancy;
 mod registry;
+mod remedies;
 mod remote_check;
 mod remote_restore;
 mod reopening;

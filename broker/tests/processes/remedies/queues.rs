@@ -1,0 +1,113 @@
+//! Scenes of queues, whose id needs quotes and begins with a hyphen.
+
+use super::Operator;
+use crate::common::numbers::{PARTITIONS, TOPIC, runtime};
+use crate::common::transactions::Writer;
+
+const QUEUE: &str = r#""-it's \$q""#;
+const PROMPT: &str = "log.retention.check.interval.ms=100";
+
+fn describe() -> String {
+    format!("queue describe -- {QUEUE}")
+}
+
+fn create(me: &Operator, flags: &str) -> String {
+    me.run(&format!("queue create --topic=-j {flags} -- {QUEUE}"), 0)
+}
+
+fn work(me: &Operator, command: &str) {
+    me.run(&format!("queue work {QUEUE} --max-jobs 1 -- {command}"), 0);
+}
+
+pub(super) fn unfinished_jobs(me: &mut Operator) {
+    let _broker = me.start("data", &[PROMPT]);
+    me.feed("a\n", "produce -- -j", 0);
+    me.copy(&create(me, ""), "queue purge").confirmed("--yes").succeeds();
+    me.awaits_end(&describe(), "no worker");
+
+    let consume = format!("consume --group={QUEUE} --exit-at-end -- -j");
+    for (line, code) in [(describe(), 0), (consume, 5)] {
+        me.feed("b\n", "produce -- -j", 0);
+        let suggested = me.run(&line, code);
+        let output = me.copy(&suggested, "queue work").with("COMMAND", "cat").adding("--max-jobs 1").succeeds();
+        assert!(output.starts_with('b'), "{output}");
+    }
+
+    me.run("topic alter --set queue.max.bytes=1MiB -- -j", 0);
+    me.feed(&("x".repeat(600_000) + "\n").repeat(2), "produce -- -j", 0);
+    let explanation = me.follow(&me.cause("queue-full"), "explain");
+    me.copy(&explanation, "queue purge").confirmed("--yes").succeeds();
+    me.cured("queue-full");
+
+    me.awaits_end("produce -- -j", "is full");
+    me.copy(&me.run("topic delete -- -j", 5), "queue purge").confirmed("--yes").succeeds();
+    me.run("topic delete -- -j", 0);
+    me.copy(&me.awaits(&describe(), "has no topic"), "queue create").with("TOPIC", "next").succeeds();
+    me.awaits_end(&describe(), "has no topic");
+
+    me.feed("c\n", "produce next", 0);
+    me.follow(&me.run(&format!("group delete -- {QUEUE}"), 5), "queue delete");
+    me.follow(&me.run("queue work -new --exit-when-empty -- true", 4), "queue create");
+    assert!(!me.run("queue list", 0).contains("it's"));
+    me.run("queue work -new --exit-when-empty -- true", 0);
+}
+
+pub(super) fn failed_jobs(me: &mut Operator) {
+    let _broker = me.start("data", &[]);
+    let letters = "--set errors.deadletterqueue.topic.name=dlq.j";
+    create(me, &format!("{letters} --set share.retry.backoff.ms=300000 --set share.delivery.count.limit=2"));
+    let noise: String = (0..300_u32).map(|at| format!("{:x}", at.wrapping_mul(2_654_435_761))).collect();
+    me.feed(&noise, "produce -- -j", 0);
+    let fail_twice = || {
+        work(me, "false");
+        me.follow(&me.awaits(&describe(), "for a retry"), "queue retry");
+        work(me, "false");
+        me.awaits(&describe(), "Dead jobs: 1");
+    };
+    fail_twice();
+    me.follow(&me.run("topic delete dlq.j", 5), "queue redrive");
+    me.awaits(&describe(), "Dead jobs: 0");
+
+    fail_twice();
+    for topic in ["-j", "dlq.j"] {
+        me.run(&format!("topic alter --set max.message.bytes=200 -- {topic}"), 0);
+    }
+    let redrive = format!("queue redrive -- {QUEUE}");
+    me.follow(&me.run(&redrive, 5), "group reset-offsets");
+    me.run(&redrive, 0);
+}
+
+pub(super) fn topics_of_queues(me: &mut Operator) {
+    let _broker = me.start("data", &[]);
+    create(me, "--set share.auto.offset.reset=latest");
+    me.feed("skipped\n", "produce -- -j", 0);
+    me.run(&format!("queue work {QUEUE} --exit-when-empty -- true"), 0);
+    me.follow(&create(me, "--set share.auto.offset.reset=earliest"), "group reset-offsets");
+    assert!(me.run(&format!("queue work {QUEUE} --max-jobs 1 -- cat"), 0).starts_with("skipped"));
+
+    me.run("topic alter --delete queue.names -- -j", 0);
+    me.follow(&me.awaits(&describe(), "Retention can delete"), "queue alter");
+    me.awaits_end(&describe(), "Retention can delete");
+
+    for topic in ["k", "-l"] {
+        me.run(&format!("queue create --topic={topic} -- {QUEUE}"), 0);
+    }
+    for remedy in ["queue create", "queue alter"] {
+        me.run("topic delete -- -l", 0);
+        me.follow(&me.awaits(&describe(), "were deleted"), remedy);
+        me.awaits_end(&describe(), "were deleted");
+    }
+    assert!(me.run(&describe(), 0).contains("share.topics=-j,k\n"), "the other topics stay");
+}
+
+pub(super) fn open_transactions(me: &mut Operator) {
+    let broker = me.start("data", &[]);
+    me.run(&format!("queue create {TOPIC} --partitions {PARTITIONS}"), 0);
+    let runtime = runtime();
+    let mut writer = runtime.block_on(Writer::connect(&broker.address.to_string(), "the writer", false));
+    runtime.block_on(writer.write());
+    let describe = format!("queue describe {TOPIC}");
+    assert!(me.follow(&me.awaits(&describe, "open transaction"), "transaction list").contains("the writer"));
+    runtime.block_on(writer.commit());
+    me.awaits_end(&describe, "open transaction");
+}
