@@ -63,7 +63,7 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copie
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
         return Err(format!("the high watermark is {high_watermark}, but the committed offset is {:?}", status.commit));
     }
-    let known = ghost.high_watermarks.get(&status.epoch).copied().unwrap_or(0);
+    let known = *ghost.high_watermarks.entry(status.epoch).or_insert(0);
     if high_watermark <= known {
         return Ok(());
     }
