@@ -141,7 +141,7 @@ fn a_doubted_clock_does_not_end_the_grace_period_of_a_purge() {
     use millrace_metadata::{Change, Entry, Image, apply};
     let two_days = 48 * 3_600_000;
     for doubt in [i64::MAX, two_days, 0] {
-        let world = World::new(1);
+        let world = World::with_config(1, &[("remote.store.url", "/store")]);
         let (directory, mut host) = (&world.shared.directory, recorder::Recorder::new(&world));
         let mut image = Image::clone(&directory.image());
         let emptied = TieringChange::SetPurge("c/t/".to_owned(), Some(0));
