@@ -60,5 +60,6 @@ pub mod time;
 pub mod topic_list;
 pub mod trim;
 mod turns;
+pub mod undrain;
 mod unmovable;
 pub mod verdict;

@@ -100,7 +100,7 @@ impl Fixture {
     }
 
     fn degrade(&mut self, id: i32, symptom: Symptom) -> &mut Self {
-        let verdict = Degradation { broker: BrokerId(id), symptom, is_over: false, is_drained: true };
+        let verdict = Degradation::new(BrokerId(id), symptom, true);
         self.broker(id).degradation = Some(verdict);
         self
     }

@@ -2,7 +2,7 @@
 //!
 //! A short election is the note `electing`, and not `no-leader`. `rack-spread` makes the cluster `degraded` if a
 //! rebalance can mend it, and is only a note if there are too few racks. `broker-degraded` becomes a note once the
-//! broker has recovered. `settings-differ` is a note.
+//! broker has recovered. `settings-differ` is a note, and so is `deletions-held`, which any paused machine can cause.
 //!
 //! On a single broker, `disk-slow` ends after a minute without any flush.
 
@@ -110,6 +110,7 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
             Problem::Degraded { is_over: true, .. } | Problem::RackSpread(false) | Problem::NoWitness(_) => {
                 Status::Healthy
             }
+            Problem::DeletionsHeld(..) => Status::Healthy,
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
