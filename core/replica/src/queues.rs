@@ -128,7 +128,7 @@ impl Queues {
                  key of the topic, or drop the jobs with `millrace queue purge GROUP`.",
                 partition.partition
             );
-            state.view.set_queue_refusal(Some(fill(&text, &[("GROUP", &queue.to_string())])));
+            state.view.set_queue_refusal(Some(fill(&text, &[("GROUP", queue)])));
         } else if start.is_some() {
             self.take_jobs(state);
         }
