@@ -58,6 +58,10 @@ fn alarms_after_copy(stop: fn(Broker), script: &str) -> usize {
     });
     let counted: f64 = ALL.iter().map(|place| joined.broker(*place).metric("millrace_unclean_recovery_total")).sum();
     assert_eq!(counted, alarms as f64);
+    // The originals may have run again, which only the operator knows.
+    let warnings = lines_with(&joined, "the later records are absent");
+    assert!(alarms > 0 || warnings.len() == 3, "{warnings:?}");
+    assert!(warnings.iter().all(|line| line.contains("WARN") && line.contains("stopped_at=2")), "{warnings:?}");
     alarms
 }
 
@@ -76,8 +80,13 @@ fn copies_of_killed_brokers_may_be_a_loss() {
 }
 
 #[test]
-fn declared_or_aged_copies_may_be_a_loss() {
-    let script = "touch 1/restored.json; touch -t 202001010000 2/clean 3/clean";
+fn declared_copies_may_be_a_loss() {
+    assert_eq!(alarms_after_copy(stop_cleanly, "touch 1/restored.json 2/restored.json 3/restored.json"), 2);
+}
+
+#[test]
+fn aged_copies_may_be_a_loss_although_their_files_are_new() {
+    let script = r#"for n in 1 2 3; do sed 's/\("stopped_at": *\)[0-9]*/\11577836800000/' $n/clean >aged; mv aged $n/clean; done"#;
     assert_eq!(alarms_after_copy(stop_cleanly, script), 2);
 }
 

@@ -337,13 +337,14 @@ impl DataDir {
         }
     }
 
-    /// Records durably that everything is flushed, as the last step of a clean stop.
+    /// Records durably that everything is flushed, as the last step of a clean stop or of a repair. Only a stop has a
+    /// time.
     ///
     /// # Errors
     /// [`DiskError`]; the next startup then recovers as after a crash.
-    pub fn mark_clean(&self) -> Result<(), DiskError> {
+    pub fn mark_clean(&self, stopped_at: Option<Timestamp>) -> Result<(), DiskError> {
         flush_ends(&*self.disk);
-        identity::write_clean_marker(&*self.disk, &self.identity)
+        identity::write_clean_marker(&*self.disk, &self.identity, stopped_at)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millrace_types::DirectoryId;
+use millrace_types::{DirectoryId, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,9 @@ pub struct NewIdentity {
 struct CleanMarker {
     format_version: u64,
     directory_id: DirectoryId,
+    /// The time of the file would not do, since a copy need not keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stopped_at: Option<Timestamp>,
 }
 
 /// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
@@ -139,8 +142,16 @@ pub(super) fn load<T: DeserializeOwned>(
     }
 }
 
-pub(super) fn write_clean_marker(disk: &dyn Disk, identity: &Identity) -> Result<(), DiskError> {
-    write(disk, CLEAN, &CleanMarker { format_version: VERSION, directory_id: identity.directory_id })
+pub(super) fn write_clean_marker(
+    disk: &dyn Disk,
+    identity: &Identity,
+    stopped_at: Option<Timestamp>,
+) -> Result<(), DiskError> {
+    write(disk, CLEAN, &CleanMarker { format_version: VERSION, directory_id: identity.directory_id, stopped_at })
+}
+
+pub(super) fn stopped_at(disk: &dyn Disk) -> Option<Timestamp> {
+    serde_json::from_slice::<CleanMarker>(&read(disk, CLEAN).ok()?).ok()?.stopped_at
 }
 
 /// Returns whether a valid clean-stop marker exists. Durably removes the marker, valid or not, so that a later crash is

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use millrace_types::{DirectoryId, Incarnation};
+use millrace_types::{DirectoryId, Incarnation, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::identity::{self, IDENTITY, RESTORED, VERSION};
@@ -84,11 +84,11 @@ pub fn unmark(disk: &dyn Disk) -> Result<(), DiskError> {
     joining::remove(disk, RESTORED)
 }
 
-/// Returns the time of the clean stop of the directory `root`, before a start has opened it. A copy that keeps no times
-/// shows the time of the copying.
+/// Returns the time of the clean stop, before a start has opened the directory. A repair and releases up to 0.1.4 note
+/// none.
 #[must_use]
-pub fn clean_stop(root: &Path) -> Option<Duration> {
-    fs::metadata(root.join(identity::CLEAN)).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()
+pub fn clean_stop(disk: &dyn Disk) -> Option<Timestamp> {
+    identity::stopped_at(disk)
 }
 
 /// Reads the mark. Any file with its name is one, so a script can declare a directory with `touch`.

@@ -58,7 +58,7 @@ fn a_crash_during_the_first_start_leaves_a_directory_that_opens() {
 fn the_clean_marker_is_durable_and_valid_for_one_start() {
     for seed in 0..50 {
         let disk = SimDisk::new(seed, FaultPlan::default());
-        open(&disk, 1).unwrap().mark_clean().unwrap();
+        open(&disk, 1).unwrap().mark_clean(None).unwrap();
         let disk = disk.crash(CrashKind::Power);
         assert!(open(&disk, 1).unwrap().was_clean());
         assert!(!open(&disk.crash(CrashKind::Power), 1).unwrap().was_clean(), "consumed durably");
@@ -142,7 +142,7 @@ fn a_real_directory_is_created_locked_and_identified() {
     assert!(boot_id.len() > 36 && boot_id.contains('/'), "{boot_id}");
     let error = DataDir::open(&root, new(1)).unwrap_err();
     assert!(matches!(&error, DataDirError::Locked { root: locked } if *locked == root), "{error}");
-    dir.mark_clean().unwrap();
+    dir.mark_clean(None).unwrap();
     drop(dir);
     let dir = DataDir::open(&root, new(2)).unwrap();
     assert!(dir.was_clean());

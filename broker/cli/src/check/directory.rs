@@ -67,7 +67,7 @@ fn walk(
         report.left.push("the last process did not stop cleanly; the next start recovers its logs".to_owned());
     }
     if data_dir.was_clean() || has_recovered_all {
-        data_dir.mark_clean()?;
+        data_dir.mark_clean(None)?;
     }
     Ok(())
 }

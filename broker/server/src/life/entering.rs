@@ -21,7 +21,7 @@ use millrace_metadata::membership::Founder;
 use millrace_metadata::{Broker, BrokerRole, Image};
 use millrace_node::journals::preview;
 use millrace_storage::joining::{self, Affiliation, CoFounder, Joined, Unformatted};
-use millrace_storage::restored::Evidence;
+use millrace_storage::restored::{Evidence, clean_stop};
 use millrace_storage::{
     DataDir, DataDirError, Disk, DiskError, Identity, LockedDir, NewIdentity, list_logs, metadata_remains,
 };
@@ -120,7 +120,7 @@ pub(super) async fn enter(
             contacts = join(config, &**disk, unformatted, port).await?;
         }
     }
-    let has_stopped_lately = restored::has_stopped_lately(config);
+    let stop = clean_stop(&**disk);
     let data_dir = open(config, locked)?;
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
@@ -132,7 +132,8 @@ pub(super) async fn enter(
     // Damaged metadata may have lost the other brokers.
     let (is_restored, is_alone) = (evidence.is_some(), is_alone && evidence != Some(Evidence::DamagedJournal));
     restored::announce(config, &data_dir, is_alone)?;
-    let may_have_moved = evidence == Some(Evidence::Copied) && data_dir.was_clean() && has_stopped_lately && !is_alone;
+    let stop = stop.filter(|_| evidence == Some(Evidence::Copied) && data_dir.was_clean());
+    let may_have_moved = stop.is_some_and(restored::announce_stop) && !is_alone;
     let copy_of = registered.filter(|_| may_have_moved).map(|own| own.incarnation);
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;

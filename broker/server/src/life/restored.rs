@@ -15,7 +15,7 @@ use millrace_metadata::membership::MembershipCommand;
 use millrace_metadata::{Command, CommandResult};
 use millrace_storage::DataDir;
 use millrace_storage::restored::{self, Evidence};
-use millrace_types::{ErrorCode, SchemaIdRanges};
+use millrace_types::{ErrorCode, SchemaIdRanges, Timestamp};
 
 use super::majority;
 use super::reminder::WarningTimer;
@@ -31,10 +31,15 @@ const INTERVAL: Duration = Duration::from_millis(5);
 /// A copy from an earlier stop is taken for a backup, whose original may have run since (rule M19).
 const LONGEST_MOVE: Duration = Duration::from_hours(24);
 
-/// Whether the directory, which is not open yet, was stopped cleanly within the time that a move takes.
-pub(super) fn has_stopped_lately(config: &Config) -> bool {
-    let now = Duration::from_millis(Clock::start().now().wall.unsigned_abs());
-    restored::clean_stop(&config.absolute_data_dir()).is_some_and(|stop| now.saturating_sub(stop) < LONGEST_MOVE)
+/// Names the time of a copy's clean `stop`, and returns whether a move can have taken so long. No disk shows whether the
+/// original has run since, so only the operator can tell a move from a loss.
+pub(super) fn announce_stop(stop: Timestamp) -> bool {
+    tracing::warn!(
+        stopped_at = %jiff::Timestamp::from_millisecond(stop).unwrap_or_default(),
+        "the data directory is a copy from a clean stop. If its original has run again since, the later records are \
+         absent, unless another broker has them"
+    );
+    Duration::from_millis(Clock::start().now().wall.abs_diff(stop)) < LONGEST_MOVE
 }
 
 /// Logs that the directory is restored. A broker that `is_alone` has nobody to catch up with, and starts as it is.

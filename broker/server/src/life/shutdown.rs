@@ -18,6 +18,7 @@ use actix_rt::task::JoinHandle;
 use millrace_node::host::Stage;
 use millrace_storage::restored::{Evidence, mark};
 use millrace_storage::{DataDir, StorageThreads, joining};
+use millrace_types::Timestamp;
 
 use crate::actor::threads::Arbiters;
 use crate::error::StartError;
@@ -126,7 +127,7 @@ impl RunningBroker {
         // A log that is still not open may have unflushed records of an earlier process.
         let has_opened = self.shared.node.directory.observed().failures().is_empty();
         let durable = flushed && has_opened && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));
-        let clean = durable && marked(&self.data_dir);
+        let clean = durable && marked(&self.data_dir, self.shared.clock.now().wall);
         self.shared.arbiters.watchdog.stop();
         self.arbiters.stop();
         self.shared.audit.close();
@@ -203,8 +204,8 @@ async fn close_peers(arbiters: &ArbiterState, peers: PeerThreads) {
     }
 }
 
-fn marked(data_dir: &DataDir) -> bool {
-    match data_dir.mark_clean() {
+fn marked(data_dir: &DataDir, now: Timestamp) -> bool {
+    match data_dir.mark_clean(Some(now)) {
         Ok(()) => true,
         Err(error) => {
             tracing::warn!(%error, "the clean-shutdown marker cannot be written");

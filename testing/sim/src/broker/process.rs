@@ -310,7 +310,7 @@ impl Process {
         {
             let has_opened = self.services.context.front.directory.observed().failures().is_empty();
             let is_durable = self.services.storage.close() && has_opened && !self.services.has_unflushed_log;
-            let clean = is_durable && self.data_dir.mark_clean().is_ok();
+            let clean = is_durable && self.data_dir.mark_clean(None).is_ok();
             port.note(format_args!("stopped clean={clean}"));
             port.notices.push(Notice::StoppedCleanly);
         }
