@@ -29,8 +29,10 @@ pub(crate) fn advice(cause: &str) -> &'static str {
          expires. Once those points are gone, `millrace remote clean URL` deletes the records and ends this report."
     } else if cause.contains(NO_STORE) {
         "Restore points lack the partitions that this broker leads. Stop all brokers, copy the present store to a \
-         place that they share, and start them with its remote.store.url. If no topic is tiered, you can instead run \
-         `millrace cluster config --set remote.backup.all.enable=false`."
+         place that they share, and start them with its remote.store.url. Or end all uploads: run `millrace cluster \
+         config --set remote.backup.all.enable=false`, and for each tiered topic `millrace topic alter TOPIC --set \
+         remote.storage.enable=false --set remote.log.delete.on.disable=true`, which deletes the records that are only \
+         in the store. A restore point may have tiered the key-value stores and _schemas; these keep all records."
     } else if cause.contains(HELD_BESIDE_ORIGINAL) {
         "Stop this copy. If it must replace its original, stop the original and restart the copy."
     } else if cause.contains(HELD_FOR_WATCH) {

@@ -24,7 +24,7 @@ fn backed_up(settings: &[&str]) -> (Joined, Shell) {
 /// Runs `line`, and returns the command that it promises.
 fn promised(shell: &Shell, line: &str) -> String {
     let output = shell.run(line, 0);
-    for text in ["can be undone until", "remote.backup.retention.ms is lowered", "the broker's disk fills"] {
+    for text in ["can be undone until", "remote.backup.retention.ms is lowered", "the broker's disk fills", "share"] {
         assert!(output.contains(text), "{output}");
     }
     output.split('`').nth(1).and_then(|line| line.strip_prefix("millrace ")).expect("a command").to_owned()
@@ -90,6 +90,34 @@ fn a_broker_that_has_tried_backups_grows_to_a_healthy_cluster() {
     shell.run("cluster wait", 0);
     assert_eq!(records(&shell, "t"), "a\nb\n");
     assert!(shell.run("topic restore t --as u", 5).contains("Brokers 2, 3 have no remote.store.url"));
+}
+
+#[test]
+fn a_deletion_says_that_a_broker_without_the_store_blocks_its_undo() {
+    let (mut joined, shell) = backed_up(&[]);
+    joined.grow(&[]);
+    // Only the first broker can read the points.
+    let first = Shell(joined.broker(1).address.to_string());
+    let output = first.run("topic delete t", 0);
+    assert!(output.contains("refused until all brokers share the store, and broker 2 has none"), "{output}");
+    assert!(shell.run("topic restore t", 5).contains("Broker 2 has no remote.store.url"));
+}
+
+#[test]
+fn the_printed_commands_end_the_uploads_that_one_restore_point_has_begun() {
+    let mut joined = Joined::start(1, &[]);
+    let shell = Shell(joined.bootstrap());
+    for line in ["kv create keys", "kv put keys k kept", "backup create"] {
+        shell.run(line, 0);
+    }
+    joined.grow(&[]);
+    let refusal = shell.run("cluster rebalance --replicas 2", 5);
+    let commands: Vec<_> = refusal.split('`').filter_map(|line| line.strip_prefix("millrace ")).collect();
+    assert!(commands.len() == 1 && commands[0].starts_with("topic alter keys"), "{refusal}");
+    shell.run(commands[0], 0);
+    shell.run("cluster rebalance --replicas 2", 0);
+    shell.run("cluster wait", 0);
+    assert!(shell.run("kv get keys k", 0).contains("kept"));
 }
 
 #[test]

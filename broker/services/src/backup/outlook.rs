@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use millrace_backup::point::{EarlyEnd, is_store_local};
+use millrace_metadata::Image;
 use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
@@ -123,6 +124,18 @@ pub fn undo_outlook(
     })
 }
 
+/// An undo is refused while a broker has no store. The point stays meanwhile.
+fn need_of_store(image: &Image) -> String {
+    match image.brokers_without_store().first() {
+        Some(id) => format!(
+            " The command is refused until all brokers share the store, and broker {id} has none. So first stop them, \
+             copy the store to a shared place, and start them with its remote.store.url."
+        ),
+        None if is_store_local(image) => " If other brokers join, the undo needs a store that all share.".to_owned(),
+        None => String::new(),
+    }
+}
+
 async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -> Result<UndoOutlook, ServiceError> {
     let (broker, image) = (Broker::of(caller), caller.node.directory.image());
     let topic = image.topic(name).filter(|_| wanted.is_none());
@@ -157,6 +170,7 @@ async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -
                 if is_brief {
                     outlook.message += " Records past the topic's retention need --config retention.ms=-1.";
                 }
+                outlook.message += &need_of_store(&image);
                 return Ok(outlook);
             }
             // The topic is younger than this point.

@@ -43,7 +43,8 @@ impl Image {
     }
 
     /// The data brokers that have no store, and are not leaving.
-    pub(crate) fn brokers_without_store(&self) -> Vec<BrokerId> {
+    #[must_use]
+    pub fn brokers_without_store(&self) -> Vec<BrokerId> {
         let lacking = self.data_brokers().filter(|broker| broker.policy.contains_key(Broker::NO_STORE));
         lacking.map(|broker| broker.id).filter(|id| !self.membership().is_leaving(*id)).collect()
     }
@@ -52,6 +53,14 @@ impl Image {
     pub(crate) fn wants_uploads(&self) -> bool {
         self.layers().get(REMOTE_BACKUP_ALL_ENABLE)
             || self.unsorted_topics().any(|topic| topic.is_tiered() || (is_restored(topic) && is_numbered(topic)))
+    }
+
+    /// A topic whose uploads cannot end without a loss.
+    pub(crate) fn topic_that_needs_store(&self) -> Option<&Topic> {
+        let needs = |topic: &&Topic| {
+            (topic.is_tiered() && !topic.settings.compact) || (is_restored(topic) && is_numbered(topic))
+        };
+        self.topics().map(|topic| &**topic).find(needs)
     }
 
     /// The topics that have a folder only because they were restored, if some broker could not upload to it. They give

@@ -1,6 +1,7 @@
 //! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans the reports about the store.
 
 use millrace_mutation::mutation;
+use millrace_types::shell::fill;
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::CommandPlan;
@@ -8,8 +9,9 @@ use super::edit::{Configs, invalid};
 use super::restore_topic::{self, MAX_GENERATION};
 use crate::broker::Broker;
 use crate::config::{
-    CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE,
-    REMOTE_SEGMENT_MS, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived, is_tiered,
+    CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_BACKUP_ALL_ENABLE,
+    REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived,
+    is_tiered,
 };
 use crate::entry::Change;
 use crate::image::Image;
@@ -22,6 +24,8 @@ use crate::topic_ids::TopicIds;
 
 /// The most topics that get or lose their folder in one entry.
 const FOLDERS_PER_ENTRY: usize = 1_000;
+/// The most topics for which a refusal has a command.
+const NAMED_TOPICS: usize = 3;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
@@ -76,10 +80,24 @@ pub(super) fn check_operation(image: &Image, kind: OperationKind) -> Outcome<()>
     }
     let text = lack(&lacking, "so restore points and tiering would leave the moved partitions out");
     text.filter(|_| image.wants_uploads()).map_or(Ok(()), |text| {
-        let off = "`millrace cluster config --set remote.backup.all.enable=false`";
-        let text = format!("{text}. If no topic is tiered, you can instead switch backups off: {off}.");
-        Err(ItemError::new(ErrorCode::PolicyViolation, text))
+        Err(ItemError::new(ErrorCode::PolicyViolation, format!("{text}. {}", end_of_uploads(image))))
     })
+}
+
+/// Tells how the cluster can do without its store. A restore point tiers the key-value stores and the schemas by itself,
+/// so the operator may not know of any tiered topic.
+fn end_of_uploads(image: &Image) -> String {
+    if let Some(topic) = image.topic_that_needs_store() {
+        return format!("Topic '{}' needs the store.", topic.name);
+    }
+    let off = "`millrace cluster config --set remote.backup.all.enable=false`";
+    let alter =
+        "`millrace topic alter TOPIC --set remote.storage.enable=false --set remote.log.delete.on.disable=true`";
+    let mut tiered = image.topics().filter(|topic| topic.is_tiered());
+    let mut steps = Vec::from_iter(image.layers().get(REMOTE_BACKUP_ALL_ENABLE).then(|| off.to_owned()));
+    steps.extend(tiered.by_ref().take(NAMED_TOPICS).map(|topic| fill(alter, &[("TOPIC", &topic.name)])));
+    steps.extend(tiered.next().map(|_| "the same for the other tiered topics".to_owned()));
+    format!("Or end the backups, which keeps all records on the disks: {}.", steps.join(", and "))
 }
 
 /// Names the `brokers` without a store, the `consequence` and the remedy. `None` if there are none.
