@@ -116,8 +116,8 @@ impl Link {
         self.pending.clear();
     }
 
-    /// While this broker `moves_large_record`, pings wait behind that record, and their peak is no fault.
-    pub(super) fn sample(&mut self, now: Instant, moves_large_record: bool) {
+    /// Pings may wait for `excused` milliseconds behind a large record, and their peak is then no fault.
+    pub(super) fn sample(&mut self, now: Instant, excused: u32) {
         let usual = 2 * self.distance.unwrap_or(FARTHEST);
         let age = |sent: &Instant| millis(now.since(*sent));
         let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
@@ -125,7 +125,7 @@ impl Link {
         let delay = round_trip.saturating_sub(usual);
         self.delays.add(delay);
         let outage = self.outage.zip(self.lost_at).map_or(0, |(before, at)| before + age(&at));
-        self.peaks.add(now, delay.max(outage), moves_large_record);
+        self.peaks.add(now, delay.max(outage), excused);
         self.pending.retain(|sent| age(sent) < usual + LOST);
         if delay > SLOW {
             self.suspect_until = now.after(LARGE_PING_INTERVAL);
@@ -139,7 +139,7 @@ impl Link {
         if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
             let is_own_fault = self.woke_at.is_some_and(|at| now < at.after(WAKING));
             self.outage = (!is_own_fault).then(|| self.delays.worst().max(LONG));
-            self.peaks.add(now, self.outage.unwrap_or(0), false);
+            self.peaks.add(now, self.outage.unwrap_or(0), 0);
             self.pending.clear();
         }
     }

@@ -38,8 +38,10 @@ const MAX_TIME: Duration = Duration::from_secs(30);
 const LONG_TIME: Duration = Duration::from_secs(1);
 /// The process has stood still if it takes no step for this long: the time between two ticks, and a slow time.
 const STANDSTILL: Duration = Duration::from_millis(350);
-/// A message of so many bytes can hold a sound link up. It excuses the peaks that are under way within the next second.
-const LARGE_MESSAGE: usize = 4 << 20;
+/// The bytes of a message that a sound link moves in a millisecond: two copies at 100 Mbit/s, and a margin.
+const BYTES_PER_MILLI: usize = 5_000;
+/// A message excuses the peaks that are under way within this time, if they are no higher than its transfer takes.
+const TRANSFER_BEGINS: Duration = Duration::from_secs(1);
 
 /// The state of this broker at a tick.
 #[derive(Debug, Clone, Copy)]
@@ -77,8 +79,8 @@ pub(crate) struct Monitor {
     /// An earlier tick only reports a change of the sessions, since the windows of V1 and V5 count samples.
     next_sample: Instant,
     stepped_at: Instant,
-    /// Until when late pings may be due to a large message.
-    loaded_until: Instant,
+    /// The milliseconds that the largest recent message may hold a link up, and until when that counts.
+    transfer: (u32, Instant),
     flushes: Samples,
     flush_peaks: Peaks,
     flush_began: Option<Instant>,
@@ -103,7 +105,7 @@ impl Monitor {
             next_tick: Instant::ZERO,
             next_sample: Instant::ZERO,
             stepped_at: Instant::ZERO,
-            loaded_until: Instant::ZERO,
+            transfer: (0, Instant::ZERO),
             flushes: Samples::default(),
             flush_peaks: Peaks::default(),
             flush_began: None,
@@ -139,9 +141,15 @@ impl Monitor {
     /// Notes that a message of `bytes` is queued for a peer, or has arrived from one.
     #[mutation(BlameLargeRecord)]
     pub(crate) fn carried(&mut self, now: Instant, bytes: usize) {
-        if bytes >= LARGE_MESSAGE {
-            self.loaded_until = now.after(Duration::from_secs(1));
+        let time = u32::try_from(bytes / BYTES_PER_MILLI).unwrap_or(u32::MAX);
+        if time > SLOW && time >= self.excused(now) {
+            self.transfer = (time, now.after(TRANSFER_BEGINS));
         }
+    }
+
+    fn excused(&self, now: Instant) -> u32 {
+        let (time, until) = self.transfer;
+        if now < until { time } else { 0 }
     }
 
     /// Takes the time since the last step out of the measurements, if the process has stood still in it.
@@ -295,8 +303,9 @@ impl Monitor {
     fn sample(&mut self, now: Instant) {
         let flush = millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default());
         self.flushes.add(flush);
-        self.flush_peaks.add(now, flush, now < self.loaded_until);
-        self.links.values_mut().for_each(|link| link.sample(now, now < self.loaded_until));
+        let excused = self.excused(now);
+        self.flush_peaks.add(now, flush, excused);
+        self.links.values_mut().for_each(|link| link.sample(now, excused));
     }
 
     fn disk_figure(&self) -> u32 {

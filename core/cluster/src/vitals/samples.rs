@@ -74,21 +74,21 @@ pub(super) struct Peaks {
     /// The highest sample of the present peak, or the lowest since the last one.
     extreme: u32,
     is_rising: bool,
-    /// Whether the present peak has a harmless cause.
-    is_excused: bool,
+    /// The height that a harmless cause explains of the present peak.
+    excused: u32,
     /// The end and the height of each peak.
     ended: VecDeque<(Instant, u32)>,
 }
 
 impl Peaks {
-    /// A peak does not count if one of its samples `is_excused`.
-    pub(super) fn add(&mut self, now: Instant, sample: u32, is_excused: bool) {
+    /// A peak counts only if it is higher than the greatest time that is `excused` during it.
+    pub(super) fn add(&mut self, now: Instant, sample: u32, excused: u32) {
         self.count += 1;
         self.ended.retain(|(at, _)| now < at.after(WINDOW));
-        self.is_excused = is_excused || (self.is_excused && self.is_rising);
+        self.excused = if self.is_rising { self.excused.max(excused) } else { excused };
         let (low, high) = if self.is_rising { (sample, self.extreme) } else { (self.extreme, sample) };
         if high > low.saturating_mul(PROMINENCE) {
-            if self.is_rising && !self.is_excused && self.count > WARM_UP {
+            if self.is_rising && high > self.excused && self.count > WARM_UP {
                 self.end(now, high);
             }
             (self.is_rising, self.extreme) = (!self.is_rising, sample);

@@ -30,6 +30,12 @@ fn congest(cluster: &mut Cluster) {
     cluster.run_millis(750);
 }
 
+/// Delays the pings like [`congest`], while all brokers move a record of `bytes`.
+fn move_record(cluster: &mut Cluster, bytes: usize) {
+    cluster.brokers.iter_mut().for_each(|one| one.monitor.carried(time(cluster.now, 0).instant, bytes));
+    congest(cluster);
+}
+
 /// Lets `event` begin once in each `period` of milliseconds, for two minutes. Returns the first verdict.
 fn first_verdict(count: usize, period: u64, event: Fault) -> Option<Degradation> {
     let mut cluster = Cluster::sound(count);
@@ -43,7 +49,7 @@ fn first_verdict(count: usize, period: u64, event: Fault) -> Option<Degradation>
 
 #[test]
 fn noise_causes_no_verdict() {
-    let noises: [(&str, u64, Fault); 11] = [
+    let noises: [(&str, u64, Fault); 12] = [
         ("short stalls", 6_050, |it| stall(it, 1, 700)),
         ("long stalls", 6_050, |it| stall(it, 1, 2_000)),
         ("stalls in a row", 30_000, |it| [1, 1, 2].into_iter().for_each(|at| stall(it, at, 2_000))),
@@ -66,10 +72,8 @@ fn noise_causes_no_verdict() {
             it.run_millis(2_500);
             it.brokers[1].flush = Some(0);
         }),
-        ("large records", 3_000, |it| {
-            it.brokers.iter_mut().for_each(|one| one.monitor.carried(time(it.now, 0).instant, 30 << 20));
-            congest(it);
-        }),
+        ("large records", 3_000, |it| move_record(it, 30 << 20)),
+        ("smaller records on narrow links", 3_000, |it| move_record(it, 3_500_000)),
         ("a paused machine", 60_000, |it| {
             it.brokers[1].stalled_until = it.now + 40_000;
             it.run(3);
@@ -92,6 +96,7 @@ fn a_broker_that_keeps_stalling_is_blamed_with_the_length_of_its_stalls() {
     let verdict = first_verdict(3, 4_050, |it| stall(it, 1, 700)).unwrap();
     assert!(verdict.broker == BrokerId(1) && matches!(verdict.symptom, Symptom::SlowLinks(400..=700)), "{verdict:?}");
     assert!(first_verdict(3, 3_000, congest).is_some(), "without a large record, the same delays are a fault");
+    assert!(first_verdict(3, 3_000, |it| move_record(it, 1_000_000)).is_some(), "and with one too small for them");
 }
 
 #[test]
