@@ -79,6 +79,8 @@ pub enum Mutation {
     HealOnOwnView,
     /// Membership P11: an automatic rebalance begins and goes on whatever else happens in the cluster.
     RebalanceInTurmoil,
+    /// Membership P4: the moves of partitions without a majority in sync take all places of a broker.
+    MoveWithoutMajority,
     /// Membership P11: an automatic rebalance begins soon after an operator has cancelled one.
     ForgetCancel,
     /// Membership P11: the pause between automatic rebalances does not grow.

@@ -4,6 +4,7 @@ use std::mem::discriminant;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::moves::{Shortage, Space, shortage};
+use millrace_mutation::mutation;
 use millrace_types::shell::fill;
 use millrace_types::{BrokerId, TopicPartition};
 
@@ -23,6 +24,8 @@ pub(super) enum MoveBlocker {
     NoSpace(TopicPartition, BrokerId, u64),
     /// No broker is left for the partition's witness.
     NoWitnessHost(TopicPartition),
+    /// Too few voters are in sync to commit a change of the voters, as when one is lost and another's disk is full.
+    NoMajority(TopicPartition),
 }
 
 impl MoveBlocker {
@@ -59,6 +62,21 @@ impl MoveBlocker {
             .or_else(|| Self::of_copies(space, partition, known))
     }
 
+    /// The likely reason why a move of the partition would not end. It is no certain one, since a voter that lags may
+    /// still commit, and a forced partition has fewer voters than the metadata list.
+    #[mutation(MoveWithoutMajority => None)]
+    pub(super) fn suspected(
+        context: OperationContext<'_>,
+        partition: TopicPartition,
+        known: &Assignment,
+    ) -> Option<Self> {
+        let leader = context.directory.leader(&partition)?;
+        let in_sync = known.replicas.iter().filter(|id| leader.in_sync.contains(id)).count();
+        let able = in_sync + usize::from(known.witness.is_some_and(|id| context.is_reachable(id)));
+        let voters = known.replicas.len() + usize::from(known.witness.is_some());
+        (2 * able <= voters).then_some(Self::NoMajority(partition))
+    }
+
     /// The copy of a running move that waits for disk space, if there is one.
     pub(super) fn of_copies(space: &Space, partition: TopicPartition, known: &Assignment) -> Option<Self> {
         let waits = |id: &BrokerId| Some(Self::NoSpace(partition, *id, *space.waiting.get(&(partition, *id))?));
@@ -67,7 +85,8 @@ impl MoveBlocker {
 
     const fn partition(self) -> TopicPartition {
         match self {
-            Self::NoLeader(at) | Self::Unreachable(at, _) | Self::NoSpace(at, ..) | Self::NoWitnessHost(at) => at,
+            Self::NoLeader(at) | Self::NoMajority(at) | Self::NoWitnessHost(at) => at,
+            Self::Unreachable(at, _) | Self::NoSpace(at, ..) => at,
         }
     }
 
@@ -77,10 +96,11 @@ impl MoveBlocker {
                 format!("No broker can hold the witness of partition {}. Add a broker.", context.name(partition))
             }
             Self::NoSpace(partition, broker, bytes) => context.directory.lack_of_space(broker, partition, bytes),
-            Self::NoLeader(partition) => {
+            Self::NoLeader(partition) | Self::NoMajority(partition) => {
+                let lack = if self == Self::NoLeader(partition) { "no leader" } else { "too few replicas in sync" };
                 let topic = context.find(partition).map_or("TOPIC", |(topic, _)| &*topic.name);
                 let advice = fill("`millrace explain TOPIC` shows why.", &[("TOPIC", topic)]);
-                format!("Partition {} has no leader. {advice}", context.name(partition))
+                format!("Partition {} has {lack}. {advice}", context.name(partition))
             }
             Self::Unreachable(partition, broker) => {
                 format!("Broker {broker} is unreachable, and partition {} needs it.", context.name(partition))

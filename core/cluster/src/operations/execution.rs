@@ -330,7 +330,11 @@ impl Execution {
         if self.undecided.is_some_and(|(_, since)| since.after(LOG_TIMEOUT) <= context.now) {
             return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
         }
-        let blocker = |(partition, known): &Moving<'_>| MoveBlocker::of_running(context, space, *partition, known);
+        let blocker = |(partition, known): &Moving<'_>| {
+            let suspected = || MoveBlocker::suspected(context, *partition, known);
+            let certain = MoveBlocker::of_running(context, space, *partition, known);
+            certain.or_else(|| self.stuck.contains(*partition).then(suspected)?)
+        };
         let unexplained = own.iter().find(|moving| blocker(moving).is_none());
         let is_busy = self.queue.has_proposed() || self.queue.is_paced;
         let is_stalled = own.iter().all(|moving| blocker(moving).is_some() || self.stuck.contains(moving.0));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::membership::{MembershipCommand, Move, Operation, StuckMove};
-use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Traffic};
+use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, MAX_OPEN_MOVES_PER_BROKER, PlannedMove, Traffic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::blocker::MoveBlocker;
@@ -19,6 +19,9 @@ const BURST: Duration = Duration::from_millis(100);
 /// The most bytes that finished moves can have copied in excess of the rate limit. The sessions throttle every fetch of
 /// a move except the last one, so the excess comes only from that last fetch.
 const UNLIMITED_BYTES: u64 = 8 << 20;
+
+/// With this many stuck moves, none begins that would probably get stuck too. The other places stay free for the rest.
+const MAX_STUCK: usize = MAX_OPEN_MOVES_PER_BROKER / 2;
 
 /// The planned moves that wait for their turn, and those that are proposed but do not appear in the metadata yet.
 #[derive(Debug, Default)]
@@ -96,7 +99,11 @@ impl Queue {
             };
             let (receivers, bytes) = copies(&planned, known);
             let no_space = lack_of_space(&rooms, partition, &receivers, bytes);
-            if no_space.is_some() || MoveBlocker::of(context, partition, known, &planned.step.to).is_some() {
+            let is_in_vain = stuck.len() >= MAX_STUCK && MoveBlocker::suspected(context, partition, known).is_some();
+            if is_in_vain
+                || no_space.is_some()
+                || MoveBlocker::of(context, partition, known, &planned.step.to).is_some()
+            {
                 self.lacks_space |= no_space.is_some();
                 self.waiting.push_back(planned);
             } else if planned.bytes > 0 && self.paid_until > context.now.after(BURST) {
@@ -127,6 +134,7 @@ impl Queue {
             let (receivers, bytes) = copies(planned, known);
             MoveBlocker::of(context, partition, known, &planned.step.to)
                 .or_else(|| lack_of_space(rooms, partition, &receivers, bytes))
+                .or_else(|| MoveBlocker::suspected(context, partition, known))
         };
         self.waiting.iter().filter_map(blocker).collect()
     }

@@ -49,8 +49,11 @@ impl StuckMoves {
                 watched.lacking = lacking;
             }
             let still = now.since(watched.advanced);
-            watched.is_stuck = still >= WINDOW
-                || (still >= GRACE && MoveBlocker::of_running(context, &space, partition, known).is_some());
+            let has_reason = || {
+                let certain = MoveBlocker::of_running(context, &space, partition, known);
+                certain.or_else(|| MoveBlocker::suspected(context, partition, known)).is_some()
+            };
+            watched.is_stuck = still >= WINDOW || (still >= GRACE && has_reason());
             self.0.insert(partition, watched);
         }
     }

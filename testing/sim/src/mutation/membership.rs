@@ -20,6 +20,7 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::HealInCut, HEAL),
     (Cluster::HealOnOwnView, HEAL),
     (Cluster::RebalanceInTurmoil, HEAL),
+    (Cluster::MoveWithoutMajority, HEAL),
     (Cluster::ForgetCancel, HEAL),
     (Cluster::RebalanceWithoutPause, HEAL),
     (Cluster::LeaveRacks, Test("the tests of core/cluster/src/leaders/")),

@@ -10,6 +10,7 @@ use millrace_types::BrokerId;
 
 use super::world::{LOST_MS, World, tp};
 use super::{decommission, outcomes, room, waits_for};
+use crate::mutation::{Mutation, assert_noticed};
 
 const PARTITIONS: i32 = 40;
 const LOST: BrokerId = BrokerId(2);
@@ -133,6 +134,38 @@ fn each_operation_moves_all_that_it_can_names_the_rest_and_ends_after_the_remedy
         let has_returned = is_heal && fault == Fault::OnlyReplica;
         assert_eq!(outcomes(&world), [if has_returned { Ended::Cancelled } else { Ended::Done }]);
     }
+}
+
+/// A broker is lost while another has a full disk. Their common partitions outnumber the open moves of a broker.
+#[test]
+fn partitions_without_a_majority_in_sync_leave_places_for_the_others() {
+    for kind in OPERATIONS.into_iter().filter(|kind| kind.leaving().is_some()) {
+        let mut world = World::new(&[""; 5], PARTITIONS);
+        let bad: BTreeSet<i32> = (0..PARTITIONS).filter(|at| !(18..22).contains(at)).collect();
+        world.lagging.clone_from(&bad);
+        world.set_down(2, true);
+        match kind {
+            OperationKind::Heal { .. } => world.run(LOST_MS + 1_000),
+            _ => world.begin(kind, None),
+        }
+        world.run(25_000);
+        assert!(has_done_the_rest(&world, kind, &bad), "{kind:?}");
+        let cause = waits_for(&world, 1);
+        assert!(cause.contains("has too few replicas in sync") && cause.contains("and 31 more"), "{cause}");
+
+        world.lagging.clear();
+        world.publish();
+        world.run(15_000);
+        assert_eq!(outcomes(&world), [Ended::Done]);
+    }
+}
+
+#[test]
+fn moves_that_are_begun_in_vain_are_noticed() {
+    assert_noticed(
+        "moves_that_are_begun_in_vain_are_noticed",
+        &[(Mutation::MoveWithoutMajority, partitions_without_a_majority_in_sync_leave_places_for_the_others)],
+    );
 }
 
 /// The heal of broker 2 waits for the only replica of partition 0.

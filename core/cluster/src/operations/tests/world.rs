@@ -53,6 +53,8 @@ pub(super) struct World {
     pub(super) stalled: BTreeSet<i32>,
     /// The partitions that have no leader, although a replica is up.
     pub(super) leaderless: BTreeSet<i32>,
+    /// The partitions of which only the leader is in sync. Their moves do not end.
+    pub(super) lagging: BTreeSet<i32>,
     /// Whether an executor has named a stuck move.
     has_stuck: bool,
     /// The time that a move takes.
@@ -82,7 +84,7 @@ impl World {
                 role: BrokerRole::Data,
                 peer: None,
                 feature_level: FEATURE_LEVEL,
-                policy: [].into(),
+                policy: [(Broker::KNOWS_PLACEMENT.to_owned(), "true".to_owned())].into(),
             })
         };
         let assigned = |number: i32| Assignment::new((0..3).map(|rank| BrokerId((number + rank) % 3 + 1)).collect());
@@ -117,6 +119,7 @@ impl World {
             finishes_moves: true,
             stalled: BTreeSet::new(),
             leaderless: BTreeSet::new(),
+            lagging: BTreeSet::new(),
             has_stuck: false,
             move_ms: 100,
             epochs: BTreeMap::new(),
@@ -165,10 +168,9 @@ impl World {
                 let chosen = self.leader.filter(|id| known.replicas.contains(id));
                 let leader = chosen.into_iter().chain(known.replicas.iter().copied()).find(|id| self.is_up(id.0));
                 let leader = leader.filter(|_| !self.leaderless.contains(&number));
-                hints.put(
-                    tp(number),
-                    leader.map(|leader| Hint { leader, epoch: 1, in_sync: known.replicas.clone().into() }),
-                );
+                let in_sync =
+                    if self.lagging.contains(&number) { Vec::from_iter(leader) } else { known.replicas.clone() };
+                hints.put(tp(number), leader.map(|leader| Hint { leader, epoch: 1, in_sync: in_sync.into() }));
             }
             self.events.push_back((*id, OperationsEvent::Changed));
         }
@@ -251,6 +253,7 @@ impl World {
                 let epoch = known.reassignment.as_ref().unwrap().epoch;
                 let is_copied = self.epochs[&epoch] + self.move_ms <= self.ms
                     && !self.stalled.contains(&partition)
+                    && !self.lagging.contains(&partition)
                     && !self.leaderless.contains(&partition);
                 let waits =
                     |id| self.space.get(&id).is_some_and(|one| one.named.iter().any(|it| it.0 == tp(partition)));
