@@ -4,10 +4,11 @@ use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
 use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
+use crate::broker::Broker;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
-    LOG_CLEANUP_POLICY, LOG_RETENTION_BYTES, Layers, POLICY_KEYS, REPLICA_ALTER_LOG_DIRS_RATE, TOPIC_RULES, broker_key,
-    startup_key, why_no_effect,
+    LEADER_PREFERRED_RACKS, LOG_CLEANUP_POLICY, LOG_RETENTION_BYTES, Layers, POLICY_KEYS, REPLICA_ALTER_LOG_DIRS_RATE,
+    TOPIC_RULES, broker_key, startup_key, why_no_effect,
 };
 use crate::entry::Change;
 use crate::image::Image;
@@ -106,9 +107,25 @@ pub(super) fn broker(
             return Err(ItemError::new(ErrorCode::InvalidRequest, text));
         }
         overrides.insert(key.clone(), broker_value(&key, &value, image)?);
+        if !current.contains_key(&key) {
+            check_known_to_all(image, &key)?;
+        }
     }
     check_inherited_policy(image, id, current, &overrides)?;
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
+}
+
+/// Refuses to add a key that some broker does not know. That broker would refuse every later change of the cluster's
+/// settings, since it checks all that are set (membership U5).
+fn check_known_to_all(image: &Image, key: &str) -> Result<(), ItemError> {
+    let is_recent = key == LEADER_PREFERRED_RACKS.name || key.starts_with("auto.rebalance.");
+    let is_earlier = |broker: &&Broker| is_recent && !broker.policy.contains_key(Broker::KNOWS_PLACEMENT);
+    let Some(Broker { id, .. }) = image.brokers().values().find(is_earlier) else { return Ok(()) };
+    let text = format!(
+        "Cannot update these configs dynamically: Set({key}). Broker {id} runs an earlier release. Upgrade all brokers \
+         first."
+    );
+    Err(ItemError::new(ErrorCode::InvalidRequest, text))
 }
 
 /// Refuses the `new` settings of a broker, or of all, if their cleanup policy does not suit a topic that inherits it.
