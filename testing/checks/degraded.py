@@ -104,6 +104,15 @@ def returns(site: Site) -> None:
     site.timed("45 s drained, then back", lambda: site.is_in_order() and VERDICT not in site.causes(), 90)
 
 
+def undrained(site: Site) -> None:
+    """No broker can pass the request on, since the records that are lost block all links of the drained one."""
+    site.serve()
+    impair("meta length > 1400")
+    await_drain(site)
+    text = attempt("env", f"MILLRACE_BOOTSTRAP={site.brokers[0].bootstrap}", site.binary, "cluster", "undrain", "3")[1]
+    assert "broker 3 may lead partitions again" in text, text
+
+
 def switched_off(site: Site) -> None:
     for broker in site.brokers:
         broker.flags.append("--set=broker.degraded.drain.enable=false")
@@ -389,6 +398,7 @@ SCENARIOS: dict[str, Step] = {
     "narrow-out": relieved(lambda _: detour([(3, 1), (3, 2)], rate="200kbit"), window=15),
     "short-cuts": relieved(lambda _: pulse(impair, drop, 0.8, 3), window=20),
     "large-packets": relieved(lambda _: impair("meta length > 1400"), window=15),
+    "large-packets-undrained": undrained,
     "pauses": relieved(pauses),
     "cut-link": partial(transacted, fault=lambda: drop("iifname b1 oifname b3", "iifname b3 oifname b1")),
     "isolated-transactions": partial(transacted, fault=impair),

@@ -48,6 +48,9 @@ pub(super) struct AdminFlags {
     /// The time for which a broker works on the request, which does not count towards the timeout.
     #[arg(skip)]
     work: Duration,
+    /// The broker that must answer a request through a Kafka connection.
+    #[arg(skip)]
+    broker: Option<i32>,
     #[command(flatten)]
     security: SecurityFlags,
 }
@@ -63,6 +66,7 @@ impl AdminFlags {
             timeout: connect.explicit_timeout().map(|_| timeout),
             limit: Some(timeout),
             work: Duration::ZERO,
+            broker: None,
             security: connect.security.clone(),
         }
     }
@@ -85,6 +89,11 @@ impl AdminFlags {
     /// The same flags for the brokers with the Kafka addresses `bootstrap`.
     pub(super) fn through(&self, bootstrap: String) -> Self {
         Self { bootstrap: Some(bootstrap), admin: Vec::new(), ..self.clone() }
+    }
+
+    /// The same flags for requests that `broker` itself answers, at its Kafka address.
+    pub(super) fn at(&self, broker: i32, address: String) -> Self {
+        Self { broker: Some(broker), ..self.through(address) }
     }
 
     /// Returns the Kafka addresses to use; `None` if requests go to an admin interface.
@@ -113,9 +122,9 @@ impl AdminFlags {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
             let command = Command { method: method.to_owned(), path, body: body.cloned() };
-            let is_patient = self.timeout.is_some();
+            let (timeout, is_patient) = (self.timeout(), self.timeout.is_some());
             let (status, body) =
-                kafka_route::request(bootstrap, None, settings, self.timeout(), self.work, is_patient, &command)?;
+                kafka_route::request(bootstrap, self.broker, settings, timeout, self.work, is_patient, &command)?;
             return read(bootstrap, status, body);
         }
         let (address, status, body) = self.over_http(method, &path, body)?;

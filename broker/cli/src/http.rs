@@ -165,7 +165,7 @@ impl<'a> HttpClient<'a> {
             }
             Some(refusal) => return refusal.into(),
             None => format!(
-                "{address}: {error}\n  Is a broker's admin interface there? Name it with --admin. All commands but `partition` also take --bootstrap."
+                "{address}: {error}\n  Is a broker's admin interface there? Name it with --admin. All commands but `partition describe` also take --bootstrap."
             ),
         };
         CliError::with_code(EXIT_UNREACHABLE, text)

@@ -25,7 +25,7 @@ pub(crate) fn advice(verdict: &Degradation) -> String {
     let id = verdict.broker;
     let end = match verdict.quiet_seconds {
         Some(_) if verdict.is_over => {
-            format!("It then leads again. `millrace cluster undrain {id}` ends the drain now.")
+            format!("It may then lead again. `millrace cluster undrain {id}` ends the drain now.")
         }
         Some(seconds) => {
             format!("The drain ends {} after the symptom, or with `millrace cluster undrain {id}`.", time(seconds))

@@ -99,6 +99,8 @@ fn an_operator_ends_an_automatic_drain_through_any_broker() {
     await_text(second, "summary", "ahead of the other brokers. It is drained");
     machine.set("clock", 0);
     await_text(second, "summary", "Broker 3 has recovered, and is still drained for ");
+    await_text(second, "advice", "`millrace cluster undrain 3` ends the drain now.");
+    Shell(second.address.to_string()).run("cluster undrain 3", 0);
     assert_eq!(second.http("DELETE", "/api/v1/brokers/3/drain", "").0, 204);
     assert_eq!(third_status(second)["drained"], false);
     assert_eq!(second.http("DELETE", "/api/v1/brokers/4/drain", "").0, 404);

@@ -14,7 +14,7 @@ mod status;
 mod wait;
 
 use millrace_services::operation::{Finalized, Kind, NewOperation, Operation};
-use millrace_services::status::ClusterStatus;
+use millrace_services::status::{BrokerStatus, ClusterStatus};
 use millrace_services::verdict::Status;
 use serde_json::{Value, json};
 
@@ -25,8 +25,10 @@ use super::CliResult;
 use super::admin::AdminFlags;
 use super::connect::{block_on, print, quietly};
 use super::error::CliError;
-use super::exit_code::{EXIT_CONDITION, EXIT_REFUSED};
+use super::exit_code::{EXIT_CONDITION, EXIT_REFUSED, EXIT_UNREACHABLE};
 
+/// How long `undrain` waits for a broker that the other brokers do not reach.
+const DIRECT_SECONDS: u64 = 10;
 /// How long a drain waits for the replicas of the last handovers to be in sync again.
 const CONFIRM_SECONDS: u64 = 10;
 
@@ -126,7 +128,7 @@ fn undrain(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
         flags.ask::<Value>("DELETE", &format!("cluster/operations/{}", drain.number), None)?;
     }
     if known.drained {
-        flags.ask::<()>("DELETE", &format!("brokers/{broker}/drain"), None)?;
+        end_automatic_drain(flags, known)?;
     }
     let (result, text) = match drain {
         _ if known.drained => ("undrained", "may lead partitions again; the same cause will not drain it for an hour"),
@@ -134,6 +136,17 @@ fn undrain(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
         None => ("not drained", "is not drained"),
     };
     print(flags.json, &json!({"broker": broker, "result": result}), || format!("broker {broker} {text}"))
+}
+
+/// If all of the broker's links are the fault, no other broker can pass the request on. Clients may still reach it.
+fn end_automatic_drain(flags: &AdminFlags, broker: &BrokerStatus) -> Result<(), CliError> {
+    let path = format!("brokers/{}/drain", broker.id);
+    flags.ask("DELETE", &path, None).or_else(|error| match broker.address.clone() {
+        Some(address) if error.code == EXIT_UNREACHABLE => {
+            flags.within(DIRECT_SECONDS).at(broker.id, address).ask("DELETE", &path, None).map_err(|_| error)
+        }
+        _ => Err(error),
+    })
 }
 
 fn forget(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
