@@ -315,10 +315,10 @@ fn reach_every_case(profile: Profile) {
 fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
     let is_stall = |seed: &u64| {
         let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Noise, Kinds::All);
-        options.noise() == Some(Noise::LongStall(6_000)) && options.cluster.brokers == 3
+        matches!(options.noise(), Some(Noise::LongStall(_))) && options.topics[0].flush_messages > 1
     };
     let is_noticed = |seed: &u64| {
-        let report = mutation::with_broken(Some("AcknowledgeAfterAbsence"), || run(*seed, Profile::Noise));
+        let report = mutation::with_broken(Some("SendAnswerFromBeforeStall"), || run(*seed, Profile::Noise));
         report.unwrap().violation.is_some()
     };
     passes((0..).filter(is_stall).take(5).find(is_noticed).unwrap(), Profile::Noise);
