@@ -75,12 +75,24 @@ fn await_cause(broker: &Broker, status: &str, kind: &str) {
     });
 }
 
+/// Runs the command in the advice of the cause `kind`, which must name the topic that fills the disk.
+fn follow(broker: &Broker, kind: &str) {
+    let advice = until(kind, || {
+        let (_, health) = broker.json("GET", "/api/v1/cluster/health", "");
+        health["causes"].as_array()?.iter().find(|cause| cause["kind"] == kind)?["advice"].as_str().map(str::to_owned)
+    });
+    let command = advice.split('`').find_map(|part| part.strip_prefix("millrace ")).expect(&advice);
+    let sizes = Shell(broker.address.to_string()).run(command, 0);
+    assert!(sizes.lines().any(|row| row.starts_with("t ")), "{sizes}");
+}
+
 #[test]
 fn a_warning_comes_first_and_then_a_refusal_that_is_logged_and_critical() {
     let Some(disk) = Mounted::new(EXT4) else { return };
     let (broker, mut client) = disk.start(&[]);
     write(&mut client, disk.total() * 82 / 100);
     await_cause(&broker, "degraded", "disk-nearly-full");
+    follow(&broker, "disk-nearly-full");
     assert_eq!(broker.metric("millrace_replicas_without_room"), 0.0);
     write(&mut client, disk.total() * 5 / 100);
     until("the critical alert", || {
@@ -88,6 +100,7 @@ fn a_warning_comes_first_and_then_a_refusal_that_is_logged_and_critical() {
         (broker.metric("millrace_replicas_without_room") == 1.0).then_some(())
     });
     await_cause(&broker, "unavailable", "disk-full");
+    follow(&broker, "disk-full");
     assert!((0..20).all(|_| !writes(&mut client)));
     broker.logged("records are refused");
     assert!(broker.log().iter().filter(|line| line.contains("refused for lack of disk space")).count() <= 1);

@@ -28,6 +28,11 @@ fn write(joined: &Joined, topic: &str) {
     until("a leader", || ALL.iter().find_map(produce));
 }
 
+fn metadata_epochs(joined: &Joined) -> [u64; 3] {
+    let epoch = |place| joined.broker(place).json("GET", "/api/v1/cluster", "").1["metadata_epoch"].as_u64();
+    ALL.map(|place| epoch(place).expect("an epoch"))
+}
+
 fn shell(joined: &Joined, script: &str) {
     let mut command = Command::new("sh");
     command.args(["-ec", script]).current_dir(joined.directory(1).parent().expect("a parent"));
@@ -43,12 +48,15 @@ fn alarms_after_copy(stop: fn(Broker), script: &str) -> usize {
         write(&joined, topic);
     }
     for round in ["cp -a $n earlier$n", "mv $n old; cp -a old $n; rm -r old"] {
+        let before = metadata_epochs(&joined).into_iter().max().expect("three");
         ALL.into_iter().for_each(|place| stop(joined.take(place)));
         shell(&joined, &format!("for n in 1 2 3; do {round}; done"));
         if round.starts_with("mv") {
             shell(&joined, script);
         }
         start_all(&mut joined, &[]);
+        // A broker serves before it has registered. Rule M19 goes by the registered starts.
+        until("three registrations", || metadata_epochs(&joined).iter().all(|at| *at >= before + 3).then_some(()));
         ["one", "all"].into_iter().for_each(|topic| write(&joined, topic));
     }
     let moved = |line: &String| line.rsplit('=').next().and_then(|count| count.parse::<usize>().ok()).expect("a count");

@@ -51,10 +51,17 @@ fn a_full_pool_names_its_idle_groups_and_the_command_that_frees_it() {
     assert!(classic.contains("group delete --idle") && !classic.contains("number of members"), "{classic}");
     assert!(broker.logged("clients lack room in a pool").contains("Prefix:job*"));
 
-    let note = until("the note", || {
-        let health = broker.json("GET", "/api/v1/cluster/health", "").1;
-        health["causes"].as_array()?.iter().find(|cause| cause["kind"] == "idle-groups").cloned()
+    let [full, note] = ["pool-full", "idle-groups"].map(|kind| {
+        until(kind, || {
+            let health = broker.json("GET", "/api/v1/cluster/health", "").1;
+            health["causes"].as_array()?.iter().find(|cause| cause["kind"] == kind).cloned()
+        })
     });
+    // These three name a fixed hour, for which no group has been idle yet. The note names the time that frees the pool.
+    for advice in [&*message, &*classic, full["advice"].as_str().expect("advice")] {
+        let command = advice.split('`').find_map(|part| part.strip_prefix("millrace ")).expect(advice);
+        assert!(shell.run(command, 0).contains("no group has been idle"));
+    }
     assert!(note["summary"].as_str().is_some_and(|summary| summary.contains("such as job-")), "{note}");
     let command = note["advice"].as_str().and_then(|advice| advice.split('`').nth(1)?.strip_prefix("millrace "));
     let command = command.expect("a command");

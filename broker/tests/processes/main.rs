@@ -12,6 +12,7 @@ mod admin_http_cluster;
 mod admin_login;
 mod adopted_transactions;
 mod adoption;
+mod bad_partitions;
 mod broker_calls;
 mod check;
 mod clean_marker;

@@ -11,6 +11,7 @@ mod list;
 mod operator;
 mod queues;
 mod store;
+mod upgrade;
 
 use operator::Operator;
 
@@ -33,10 +34,12 @@ scenes! {
     hints::mistakes,
     hints::unwritable_topics,
     hints::logins,
+    hints::certificates,
     queues::unfinished_jobs,
     queues::failed_jobs,
     queues::open_transactions,
     queues::topics_of_queues,
+    queues::alerts,
     adoption::promotions,
     adoption::stopped_mirrors,
     adoption::retired_source,
@@ -53,7 +56,10 @@ scenes! {
     directory::stray_files,
     store::deletions,
     store::failing_store,
+    store::lost_journals,
     store::lost_records,
     store::overwritten_records,
     store::unexplained_objects,
+    upgrade::unfinalized,
+    upgrade::lost_in_upgrade,
 }

@@ -163,6 +163,12 @@ fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops_until_an_operator_name
     three.logged("the metadata log is split");
     until("it is not ready", || (three.http("GET", "/health/ready", "").0 == 503).then_some(()));
 
+    until("the advice", || {
+        let (_, health) = three.json("GET", "/api/v1/cluster/health", "");
+        let halted = health["causes"].as_array()?.iter().find(|cause| cause["kind"] == "metadata-halted")?;
+        halted["advice"].as_str()?.find("`millrace cluster force`")
+    });
+
     let one = one.ready();
     let logs = || [2, 3].map(|id| partition_folders(&cluster.directory(id)));
     let before = logs();

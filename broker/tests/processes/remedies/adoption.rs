@@ -73,7 +73,22 @@ pub(super) fn changed_links(me: &mut Operator) {
     me.copy(&status, "group delete").with("GROUP", "g").succeeds();
     me.awaits_end("adopt status", "mere trial");
 
-    let narrower = format!("adopt --from {} --topics a", source.address);
+    source.pause();
+    me.run("adopt verify a --no-wait", 0);
+    assert!(me.follow(&me.run("adopt verify --no-wait -- -b", 5), "adopt jobs").contains("cancelled"));
+    source.resume();
+    me.run("adopt verify -- -b", 0);
+
+    let link = format!("adopt --from {}", source.address);
+    for (user, place) in [("-u", "need a password here"), ("v", "[logins]")] {
+        there(me, &source, &format!("user add --generate -- {user}"));
+        let plan = me.run(&link, 0);
+        let advice = plan.split_once(place).expect(&plan).1;
+        me.copy(advice, "user add").with("NAME", user).confirmed("--generate").succeeds();
+        me.awaits_end(&link, place);
+    }
+
+    let narrower = format!("{link} --topics a");
     me.copy(&me.run(&narrower, 0), "topic delete").with("TOPIC", "-b").succeeds();
     assert!(!me.run(&narrower, 0).contains("outlasts"));
 

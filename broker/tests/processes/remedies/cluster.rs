@@ -4,7 +4,7 @@ use super::Operator;
 use crate::common::joined::Joined;
 
 /// Starts a broker for each list of arguments, and turns to the first.
-fn start(me: &mut Operator, brokers: &[&[&str]]) -> Joined {
+pub(super) fn start(me: &mut Operator, brokers: &[&[&str]]) -> Joined {
     let mut joined = Joined::places(0, &["offsets.topic.num.partitions=1"]);
     for arguments in brokers {
         joined.grow(arguments);
@@ -100,10 +100,15 @@ pub(super) fn stuck_replicas(me: &mut Operator) {
 
 pub(super) fn new_brokers(me: &mut Operator) {
     let mut joined = start(me, &[&[]]);
-    me.run("topic create --partitions 6 t", 0);
+    me.run("topic create --partitions 12 t", 0);
     joined.grow(&[]);
     me.follow(&me.cause("broker-empty"), "cluster rebalance");
     me.cured("broker-empty");
+    for partition in 0..12 {
+        me.run(&format!("cluster move t {partition} --to {}", if partition == 0 { 2 } else { 1 }), 0);
+    }
+    me.follow(&me.cause("broker-lopsided"), "cluster rebalance");
+    me.cured("broker-lopsided");
     me.run("cluster config --set leader.preferred.racks=nowhere", 0);
     me.follow(&me.cause("unknown-rack"), "cluster config");
     me.cured("unknown-rack");

@@ -46,6 +46,20 @@ pub(super) fn damaged_files(me: &mut Operator) {
     me.follow(&preview, "repair");
     assert!(me.start(DATA, &[]).stop().success());
 
+    // Opening a link to itself fails, also for root. No repair can read it, but the command names it.
+    let link = segment.with_file_name("exchange");
+    std::os::unix::fs::symlink("exchange", &link).expect("a link");
+    let broker = me.start(DATA, &[]);
+    let advice = me.cause("replica-reopening");
+    assert!(broker.stop().success());
+    let report = me.copy(&advice, "repair").with("DIR", &root.to_string_lossy()).succeeds();
+    assert!(report.contains("exchange: open failed") && report.contains("cannot be read; copy"), "{report}");
+    let broker = me.start(DATA, &[]);
+    me.cause("replica-reopening");
+    std::fs::remove_file(link).expect("removed");
+    me.cured("replica-reopening");
+    assert!(broker.stop().success());
+
     overwrite(&segment, 1_500, &[0; 100]);
     let (_, report) = me.shell(&format!("millrace check -- {}", millrace_types::shell::word(DATA)), "");
     me.follow(&me.copy(&report, "repair").feed("", 5), "repair");

@@ -1,7 +1,8 @@
 //! Scenes of a lone broker: mistakes, topics that refuse writes, and logins.
 
 use super::Operator;
-use crate::common::{command, launch};
+use crate::common::pki::Ca;
+use crate::common::{command, lasting_address, launch};
 use crate::serve::refused;
 
 pub(super) fn mistakes(me: &mut Operator) {
@@ -29,6 +30,17 @@ pub(super) fn mistakes(me: &mut Operator) {
     let (_, ignored) = me.shell("millrace config check -- --set ssl.provider=x --set remote.x=1 --set sasl.x=1", "");
     assert!(me.follow(&ignored, "config check").contains("ssl.keystore.location"));
     assert!(me.copy(&me.shell("millrace help", "").1, "help").with("COMMAND", "topic").succeeds().contains("alter"));
+
+    // Only a browser fills in the console's template.
+    let welcome = include_str!("../../../http/src/console/pages/welcome.js").replace("${name}", "plain");
+    me.feed("first\n", "produce plain", 0);
+    assert!(me.copy(&welcome, "consume").adding(&me.flags).adding("--max 1").succeeds().starts_with("first"));
+
+    let crowded = me.start("crowded", &["max.connections.per.ip=1"]);
+    let _only = std::net::TcpStream::connect(crowded.address).expect("connected");
+    let closed = me.awaits("topic list --timeout 1", "may have too many");
+    let status = me.copy(&closed, "cluster status").with("HOST:9644", &crowded.admin.to_string()).succeeds();
+    assert!(status.contains("as broker 1 sees it"), "{status}");
 }
 
 /// The operator knows only the admin interface here, which `topic alter` does not take.
@@ -85,4 +97,27 @@ pub(super) fn logins(me: &mut Operator) {
     me.copy(&error, "user delete").adding(&(me.flags.clone() + login)).succeeds();
     broker.kill();
     me.start("data", &[SASL]);
+
+    let guarded = lasting_address();
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:0,GUARDED://{guarded}");
+    let protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GUARDED:SASL_PLAINTEXT";
+    let broker = me.start("empty", &[&listeners, protocols]);
+    let first = me.copy(&broker.logged("there is no user yet"), "user add").with("NAME", "-a").adding(&me.flags);
+    first.confirmed("--password-stdin").feed("password", 0);
+    me.flags = format!("--bootstrap {guarded}{login}");
+    me.awaits("user list", "\n-a ");
+}
+
+pub(super) fn certificates(me: &mut Operator) {
+    assert_eq!(me.shell("millrace secure keys", "").0, 0);
+    let own = me.site.path("keys/brokers/localhost");
+    Ca::new("earlier").expired("broker").write(&own.join("broker.pem"));
+    let _broker = me.start("data", &[&format!("security.dir={}", own.display())]);
+    me.flags += " --client-config keys/clients/admin.properties";
+    me.copy(&me.run("topic list", 3), "secure").with("DIR", "keys").succeeds();
+    me.awaits_end("topic list", "expired");
+
+    let (_, refusal) = me.shell("millrace secure keys --administrator second", "");
+    me.copy(&refusal, "user add").with("NAME", "second").adding(&me.flags).confirmed("--generate").succeeds();
+    me.awaits("user list", "\nsecond ");
 }

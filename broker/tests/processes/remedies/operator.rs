@@ -103,6 +103,11 @@ impl Operator {
 
     pub(super) fn cured(&self, kind: &str) {
         self.awaits_end("cluster status --json", &format!(r#""kind":"{kind}""#));
+        self.outlived(kind);
+    }
+
+    /// Counts a cause that the health still reports for a while after its end. The scene must have seen that end.
+    pub(super) fn outlived(&self, kind: &str) {
         self.done.borrow_mut().push(format!("cause {kind}"));
     }
 
@@ -186,5 +191,5 @@ impl Copied<'_> {
 }
 
 pub(super) fn is_placeholder(word: &str) -> bool {
-    word.len() > 2 && word.chars().all(|c| c.is_ascii_uppercase() || "_:".contains(c))
+    word.starts_with("HOST:") || (word.len() > 2 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_'))
 }

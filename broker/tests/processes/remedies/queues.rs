@@ -111,3 +111,41 @@ pub(super) fn open_transactions(me: &mut Operator) {
     runtime.block_on(writer.commit());
     me.awaits_end(&describe, "open transaction");
 }
+
+/// Runs the first command in the action of the alert `name`. No Prometheus evaluates its rule here.
+fn follow_alert(me: &Operator, name: &str) -> String {
+    let (_, rules) = me.shell("millrace monitoring rules", "");
+    let copied = me.copy(rules.split_once(name).expect(name).1, "queue").adding(&me.flags);
+    if name.ends_with("Behind") || name.ends_with("Lost") { copied.with("QUEUE", "-it's $q") } else { copied }
+        .succeeds()
+}
+
+pub(super) fn alerts(me: &mut Operator) {
+    let _broker = me.start("data", &["memory.budget.bytes=64MiB"]);
+    let letters = "--set errors.deadletterqueue.topic.name=dlq.j";
+    create(me, &format!("{letters} --set share.retry.backoff.ms=1 --set share.delivery.count.limit=2"));
+    me.feed("a\n", "produce --timestamp=-1h -- -j", 0);
+    me.awaits(&describe(), " 1h0");
+    assert!(follow_alert(me, "MillraceQueueFallsBehind").contains("no worker reads it"));
+
+    me.run("topic alter dlq.j --set max.message.bytes=100", 0);
+    (0..2).for_each(|_| work(me, "false"));
+    me.awaits(&describe(), "Raise max.message.bytes");
+    assert!(follow_alert(me, "MillraceDeadLettersWait").contains("Raise max.message.bytes"));
+    me.run("topic alter dlq.j --delete max.message.bytes", 0);
+    me.awaits(&describe(), "Dead jobs: 1");
+    let list = follow_alert(me, "MillraceJobsGivenUp");
+    let row = list.lines().find_map(|line| line.strip_prefix("-it's $q "));
+    assert_eq!(row.and_then(|row| row.split_whitespace().nth(4)), Some("1"), "{list}");
+
+    me.feed("b\n", "produce -- -j", 0);
+    me.run("topic alter --set queue.guard.enable=false -- -j", 0);
+    me.run("topic delete-records --before=end -- -j", 0);
+    me.awaits(&describe(), "is lost");
+    assert!(follow_alert(me, "MillraceJobsLost").contains("of -j-0 is lost"));
+
+    me.run("topic create later --set delivery.mode=scheduled", 0);
+    me.feed(&"a\n".repeat(40_000), "produce later --delay 1h", 0);
+    let altered = me.follow(&me.run("queue create later --ordered", 0), "queue alter");
+    assert!(altered.contains("share.ordering=none") && !altered.contains("memory.budget.bytes"), "{altered}");
+}

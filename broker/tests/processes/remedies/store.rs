@@ -1,8 +1,8 @@
 //! Scenes of backups, in a cluster whose id begins with a hyphen.
 
 use super::Operator;
-use crate::common::Broker;
 use crate::common::site::{PROMPT, TIERED, await_tiered, create};
+use crate::common::{Broker, until};
 
 const CLUSTER: &str = "-OuCj_WwQDacip-sAuapOw";
 const RECORDS: &str = "consume --exit-at-end --format '<%v>' --";
@@ -10,10 +10,8 @@ const RECORDS: &str = "consume --exit-at-end --format '<%v>' --";
 /// Only commands and new topics cause points.
 fn start(me: &mut Operator, name: &str, cluster: &str) -> Broker {
     let store = format!("remote.store.url={}", me.site.path("store").display());
-    me.start(
-        name,
-        &[&store, &format!("cluster.id={cluster}"), "remote.backup.interval.ms=1h", "remote.sweep.interval.ms=200"],
-    )
+    let prompt = ["remote.sweep.interval.ms=200", "log.retention.check.interval.ms=100"];
+    me.start(name, &[&store, &format!("cluster.id={cluster}"), "remote.backup.interval.ms=1h", prompt[0], prompt[1]])
 }
 
 fn save(me: &Operator, value: &str) {
@@ -36,6 +34,11 @@ pub(super) fn deletions(me: &mut Operator) {
     for line in ["backup show none", "backup delete none"] {
         me.follow(&me.run(line, 4), "backup list");
     }
+
+    // A restore that is interrupted after its first request leaves this state.
+    assert_eq!(broker.json("POST", "/api/v1/restore", r#"{"begin": {"generation": 1}}"#).0, 200);
+    me.follow(&me.run("backup create", 5), "backup create");
+    me.run("backup create", 0);
 }
 
 /// Returns a broker on a copy of its directory from before the record "a", which the point `late` has.
@@ -98,14 +101,36 @@ pub(super) fn unexplained_objects(me: &mut Operator) {
 
 pub(super) fn failing_store(me: &mut Operator) {
     let broker = start(me, "data", CLUSTER);
-    create(&broker, "-t", 1, &[TIERED, PROMPT]);
+    create(&broker, "-t", 1, &[TIERED, PROMPT, ("local.retention.bytes", "0")]);
     save(me, "a");
+    let tiers = || broker.json("GET", "/api/v1/topics/-t/partitions", "").1[0]["tiers"].clone();
+    until("only the store has the record", || (tiers()["local_start_offset"] == 1).then_some(()));
     assert_eq!(me.shell("mv store away && touch store", "").0, 0);
+    me.run("consume --exit-at-end --timeout 2 -- -t", 5);
+    let [read, purge] = ["remote-read-failed", "purge-stalled"].map(|kind| me.cause(kind));
     me.feed("b", "produce -- -t", 0);
-    let advice = me.cause("uploads-stalled");
-    let check = || me.copy(&advice, "remote check").with("URL", "./store");
-    assert!(check().feed("", 5).contains("Not a directory"));
+    let advice = [read, purge, me.cause("uploads-stalled")];
+    let check = |advice: &str| me.copy(advice, "remote check").with("URL", "./store");
+    for one in &advice {
+        assert!(check(one).feed("", 5).contains("Not a directory"));
+    }
     assert_eq!(me.shell("rm store && mv away store", "").0, 0);
-    check().succeeds();
-    me.cured("uploads-stalled");
+    check(&advice[0]).succeeds();
+    ["uploads-stalled", "purge-stalled"].iter().for_each(|kind| me.cured(kind));
+    me.awaits(&format!("{RECORDS} -t"), "<a><b>");
+    me.outlived("remote-read-failed");
+}
+
+/// A lone broker loses both journals, and with them the way to its records in the store.
+pub(super) fn lost_journals(me: &mut Operator) {
+    let broker = start(me, "data", CLUSTER);
+    create(&broker, "-t", 1, &[TIERED, PROMPT, ("local.retention.bytes", "0"), ("segment.bytes", "65536")]);
+    ["a", "b", "c"].iter().for_each(|letter| save(me, &letter.repeat(40_000)));
+    assert!(broker.stop().success());
+    // The broker itself removes the files of an uploaded segment only later.
+    let loss = "rm -f data/metadata/* data/qstate/* data/topics/*/0000000000000000000[01].*";
+    let (_, report) = me.shell(&format!("{loss} && millrace repair data"), "");
+    let _new = start(me, "new", "new");
+    me.copy(&report, "restore --from").with("STORE", "./store").adding(&me.flags).succeeds();
+    me.awaits(&format!("{RECORDS} -t"), "a><b");
 }
