@@ -97,6 +97,7 @@ impl Member {
             }
             CommandResult::Failed(error) => match error.code {
                 ErrorCode::BrokerIdNotRegistered => JoinDecision::Removed,
+                ErrorCode::DuplicateBrokerRegistration => JoinDecision::Duplicate(error.message.clone()),
                 ErrorCode::InvalidRegistration => JoinDecision::Refused(error.message.clone()),
                 _ => JoinDecision::Later(error.message.clone()),
             },

@@ -107,7 +107,8 @@ fn an_applicant_hears_whether_to_try_again() {
     let failed = |code| after(CommandResult::Failed(ItemError::new(code, "why")));
     let admitted = CommandResult::Membership(MembershipResult::Admitted(BrokerId(3)));
     assert_eq!(after(admitted), (JoinDecision::Admitted(BrokerId(3)), 2));
-    assert_eq!(failed(ErrorCode::DuplicateBrokerRegistration), (JoinDecision::Later("why".into()), 0));
+    assert_eq!(failed(ErrorCode::ThrottlingQuotaExceeded), (JoinDecision::Later("why".into()), 0));
+    assert_eq!(failed(ErrorCode::DuplicateBrokerRegistration), (JoinDecision::Duplicate("why".into()), 0));
     assert_eq!(failed(ErrorCode::InvalidRegistration), (JoinDecision::Refused("why".into()), 0));
     let join = DiscoveryRequest { purpose: Purpose::Join { cluster_id: "c".into(), id: None }, ..member(3).greeting() };
     let unfounded = Directory::new(Image::new(LocalState::default()));
