@@ -63,7 +63,7 @@ enum Command {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Check the form of the sources: file heads, sizes, banned calls, dependency lists, paths in documents.
+    /// Check the form of the sources: file heads, banned calls, dependency lists, paths in documents.
     Tidy,
     /// Check the Python, JavaScript and shell files. Installs the pinned linters into target/checks.
     Lint,

@@ -17,7 +17,6 @@ fn name(value: &str) -> TopicName {
 }
 
 /// Returns a response of each API, with one element in every array.
-#[allow(clippy::too_many_lines)]
 fn responses(version: i16) -> Vec<(ApiKey, ResponseKind)> {
     use ResponseKind as R;
     let fetch_partition = m::fetch_response::PartitionData::default()

@@ -122,7 +122,6 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
                     check: "banned",
                     subject: format!("{}::{}", source.path, ban.token.trim_matches(['.', '('])),
                     line: index + 1,
-                    measure: None,
                     message: format!("`{}` is banned here; instead: {}", ban.token, ban.instead),
                 });
             }

@@ -13,7 +13,6 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             check: "blob",
             subject: path.clone(),
             line: 0,
-            measure: None,
             message: format!("{bytes} bytes, at most {FILE_BYTES_MAX}"),
         })
         .collect()

@@ -7,7 +7,7 @@ const PATH: &str = "CHANGELOG.md";
 /// Reports a change log that is missing or has no section for unreleased changes.
 pub(crate) fn check(project: &Project) -> Option<Violation> {
     let message = fault(project.text(PATH))?.to_owned();
-    Some(Violation { check: "changelog", subject: PATH.to_owned(), line: 0, measure: None, message })
+    Some(Violation { check: "changelog", subject: PATH.to_owned(), line: 0, message })
 }
 
 fn fault(text: Option<&str>) -> Option<&'static str> {

@@ -46,7 +46,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
         let missing: Vec<String> = root.iter().cloned().chain(bans).filter(|setting| !own.contains(setting)).collect();
         if !missing.is_empty() {
             let message = format!("lacks: {}", missing.join(", "));
-            found.push(Violation { check: "clippy", subject: path, line: 0, measure: None, message });
+            found.push(Violation { check: "clippy", subject: path, line: 0, message });
         }
     }
     found

@@ -38,7 +38,7 @@ fn violation(folder: &str, imports: &Imports) -> Option<Violation> {
         shortest.first()?,
         places.join(", "),
     );
-    Some(Violation { check: "cycle", subject: format!("{folder}/src"), line: 0, measure: None, message })
+    Some(Violation { check: "cycle", subject: format!("{folder}/src"), line: 0, message })
 }
 
 /// Returns the shortest import cycle through the module `start`.

@@ -40,7 +40,7 @@ fn violation(source: &Source) -> Option<Violation> {
         |(index, line): &(usize, &String)| !source.is_test_line(*index) && CALLS.iter().any(|call| line.contains(call));
     let (index, _) = source.code.iter().enumerate().find(deletes)?;
     let message = format!("this removes or truncates data: name the file and its evidence in {PAGE}");
-    Some(Violation { check: "deletions", subject: source.path.clone(), line: index + 1, measure: None, message })
+    Some(Violation { check: "deletions", subject: source.path.clone(), line: index + 1, message })
 }
 
 #[cfg(test)]

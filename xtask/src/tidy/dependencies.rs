@@ -290,7 +290,6 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
             check: "dependencies",
             subject: format!("{folder}/Cargo.toml"),
             line: 0,
-            measure: None,
             message,
         }));
     }

@@ -55,7 +55,7 @@ fn missing_pages<'a>(project: &'a Project, line: &'a str) -> impl Iterator<Item 
 
 fn violation(file: &str, line: usize, word: &str) -> Violation {
     let message = format!("`{word}` does not exist");
-    Violation { check: "paths", subject: file.to_owned(), line, measure: None, message }
+    Violation { check: "paths", subject: file.to_owned(), line, message }
 }
 
 /// Returns the lines outside code blocks, each with its 0-based number.

@@ -11,7 +11,6 @@ pub(crate) fn check(source: &Source) -> Option<Violation> {
         check: "head",
         subject: source.path.clone(),
         line: 1,
-        measure: None,
         message: "the file must start with a `//!` line that states its purpose".to_owned(),
     })
 }

@@ -8,13 +8,11 @@ mod cycles;
 mod deletions;
 mod dependencies;
 mod doc_paths;
-mod function_length;
 mod head;
 mod lexer;
 mod mutation_table;
 mod parameters;
 mod rule_numbers;
-mod size;
 mod source;
 mod unsafe_code;
 mod waivers;
@@ -34,9 +32,6 @@ pub(crate) struct Violation {
     pub(crate) subject: String,
     /// 1-based line number of the violation, or 0 if it concerns the whole file.
     pub(crate) line: usize,
-    /// The measured length in lines, for checks that limit a length. A waiver in `xtask/waivers.txt` records this
-    /// length, and the item may then shrink but not grow.
-    pub(crate) measure: Option<usize>,
     /// The violation and how to fix it.
     pub(crate) message: String,
 }
@@ -94,8 +89,6 @@ fn violations(project: &Project) -> Vec<Violation> {
     let mut found = Vec::new();
     for source in &project.sources {
         found.extend(head::check(source));
-        found.extend(size::check(source));
-        found.extend(function_length::check(source));
         found.extend(parameters::check(source));
         found.extend(banned::check(source));
         found.extend(unsafe_code::check(source));

@@ -27,7 +27,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
 }
 
 fn violation(message: String) -> Violation {
-    Violation { check: "mutations", subject: PAGE.to_owned(), line: 0, measure: None, message }
+    Violation { check: "mutations", subject: PAGE.to_owned(), line: 0, message }
 }
 
 /// The names that a file lists in its `enum Mutation`.

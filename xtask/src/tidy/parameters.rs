@@ -2,7 +2,6 @@
 //! escape the limit on their number.
 
 use super::Violation;
-use super::function_length::function_name;
 use super::source::Source;
 
 /// Reports functions that unpack a tuple in their signature.
@@ -15,12 +14,22 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
                 check: "parameters",
                 subject: format!("{}::{name}", source.path),
                 line: index + 1,
-                measure: None,
                 message: format!("`{name}` unpacks a tuple in its signature: use plain parameters or a named type"),
             });
         }
     }
     found
+}
+
+/// Returns the name after `fn` if the line declares a function.
+fn function_name(line: &str) -> Option<&str> {
+    let at = line.match_indices("fn ").map(|(at, _)| at).find(|at| {
+        let before = line.get(..*at).unwrap_or_default();
+        before.is_empty() || before.ends_with(|c: char| c.is_whitespace())
+    })?;
+    let rest = line.get(at + 3..)?.trim_start();
+    let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_')?;
+    rest.get(..end).filter(|name| !name.is_empty())
 }
 
 /// Whether the signature at the start of `code` has a parameter of the form `(a, b): T`.
@@ -53,6 +62,14 @@ mod tests {
 
     fn faults(text: &str) -> usize {
         check(&Source::new("a.rs", text)).len()
+    }
+
+    #[test]
+    fn names_are_found_after_qualifiers() {
+        assert_eq!(function_name("    pub(crate) const fn a<T>(x: T) {"), Some("a"));
+        assert_eq!(function_name("fn b() {"), Some("b"));
+        assert_eq!(function_name("type F = fn(u8) -> u8;"), None);
+        assert_eq!(function_name("let defn = 1;"), None);
     }
 
     #[test]

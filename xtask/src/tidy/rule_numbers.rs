@@ -54,7 +54,7 @@ fn not_in_index(number: &str) -> String {
 }
 
 fn violation(path: &str, line: usize, message: String) -> Violation {
-    Violation { check: "rules", subject: path.to_owned(), line, measure: None, message }
+    Violation { check: "rules", subject: path.to_owned(), line, message }
 }
 
 /// Reads the rows of the index, such as `| R1 to R3, M15 | subject | [name](page.md) |`.

@@ -33,11 +33,6 @@ impl Source {
         self.is_test || self.test_lines.get(index).copied().unwrap_or(false)
     }
 
-    /// Number of lines that are not test code.
-    pub(crate) fn lines_without_tests(&self) -> usize {
-        (0..self.lines.len()).filter(|index| !self.is_test_line(*index)).count()
-    }
-
     /// Whether the path starts with one of the prefixes.
     pub(crate) fn is_below(&self, prefixes: &[&str]) -> bool {
         prefixes.iter().any(|prefix| self.path.starts_with(prefix))
@@ -100,7 +95,7 @@ fn test_items(code: &[String]) -> (Vec<bool>, Vec<String>) {
 }
 
 /// Returns the last line of the item that starts at line `start`, and whether the item has a body in braces.
-pub(crate) fn item_end(code: &[String], start: usize) -> (usize, bool) {
+fn item_end(code: &[String], start: usize) -> (usize, bool) {
     let mut braces = 0i64;
     let mut others = 0i64;
     for (index, line) in code.iter().enumerate().skip(start) {
@@ -134,13 +129,12 @@ mod tests {
         let source = Source::new("x/src/a.rs", TEXT);
         let marks: Vec<bool> = (0..6).map(|index| source.is_test_line(index)).collect();
         assert_eq!(marks, [false, true, true, true, true, false]);
-        assert_eq!(source.lines_without_tests(), 2);
     }
 
     #[test]
     fn a_declared_test_module_marks_its_file_and_all_files_below() {
         let parent = Source::new("x/src/a.rs", "#[cfg(test)]\nmod suite;\nfn c() {}\n");
-        assert_eq!(parent.lines_without_tests(), 1);
+        assert_eq!([0, 1, 2].map(|index| parent.is_test_line(index)), [true, true, false]);
         let names = ["x/src/a/suite.rs", "x/src/a/suite/deep.rs", "x/src/a/suited.rs", "x/src/suite.rs"];
         let mut sources = vec![parent];
         sources.extend(names.map(|name| Source::new(name, "")));

@@ -22,13 +22,7 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
         } else {
             continue;
         };
-        found.push(Violation {
-            check: "unsafe",
-            subject: source.path.clone(),
-            line: index + 1,
-            measure: None,
-            message,
-        });
+        found.push(Violation { check: "unsafe", subject: source.path.clone(), line: index + 1, message });
     }
     found
 }
