@@ -8,7 +8,8 @@ use millrace_client::{ProducerRecord, Properties, RunConfig, TopicPartition};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [verb, bootstrap, topic, partitions, records] = &arguments[..] else { return Err("five arguments".into()) };
-    let (topic, records): (Arc<str>, u64) = (topic.as_str().into(), records.parse()?);
+    let topic: Arc<str> = topic.as_str().into();
+    let records: u64 = records.parse()?;
     let settings = Properties::default().with("bootstrap.servers", bootstrap.as_str());
     if verb == "produce" {
         let producer = settings.producer()?.connect().await?;
@@ -21,7 +22,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     consumer
         .assign(&(0..partitions.parse()?).map(|at| TopicPartition::new(Arc::clone(&topic), at)).collect::<Vec<_>>())?;
     if verb == "run" {
-        let (all_read, mut read) = (tokio::sync::Notify::new(), 0);
+        let all_read = tokio::sync::Notify::new();
+        let mut read = 0;
         let running = consumer.run_with(RunConfig::default(), all_read.notified(), |record| {
             read += 1;
             if read == records {

@@ -26,7 +26,8 @@ pub(crate) fn run() -> Result<(), BenchError> {
 
 fn seconds_per_gb(algorithm: &'static Algorithm) -> Result<f64, Unspecified> {
     let key = LessSafeKey::new(UnboundKey::new(algorithm, &vec![1; algorithm.key_len()])?);
-    let (mut record, begun) = (vec![0; RECORD], Instant::now());
+    let mut record = vec![0; RECORD];
+    let begun = Instant::now();
     for _ in 0..RECORDS {
         // The nonce repeats, which is harmless since nothing is sent.
         let nonce = Nonce::assume_unique_for_key([0; 12]);

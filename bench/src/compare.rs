@@ -98,8 +98,8 @@ pub(crate) fn alternate<T, R>(
 
 /// Compares the two clusters on each measurement. `runs` must alternate A, B, as returned by [`fn@run`].
 pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
-    let (a, b): (Vec<&RunResult>, Vec<&RunResult>) =
-        (runs.iter().step_by(2).collect(), runs.iter().skip(1).step_by(2).collect());
+    let a: Vec<&RunResult> = runs.iter().step_by(2).collect();
+    let b: Vec<&RunResult> = runs.iter().skip(1).step_by(2).collect();
     let mut figures = Vec::new();
     for (name, own) in runs.first().iter().flat_map(|run| &run.figures) {
         figures.extend(figure(name, own.lower_is_better, &a, &b, &|run| Some(run.figures.get(name)?.value)));
@@ -146,7 +146,8 @@ mod tests {
     fn rounds_alternate() {
         let cli = Cli::parse_from(["millrace-bench", "compare", "a:1", "b:1", "produce"]);
         let Command::Compare(compare) = cli.command else { panic!("no comparison") };
-        let (mut order, mut discarded) = (String::new(), String::new());
+        let mut order = String::new();
+        let mut discarded = String::new();
         let discard = |run: &String| discarded.push_str(run);
         let runs = alternate(&compare.rounds.targets("a:1", Some("b:1")), &compare.rounds, discard, |target| {
             order.push_str(&target.label);

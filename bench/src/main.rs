@@ -48,7 +48,8 @@ fn main() -> ExitCode {
 
 /// Runs a command that has a report of its own, and warns if the generator was the limit.
 fn watched(command: impl FnOnce() -> Result<(), BenchError>) -> Result<(), BenchError> {
-    let (generator, mut outcome) = (Generator::watch(0..u64::MAX), Outcome::default());
+    let generator = Generator::watch(0..u64::MAX);
+    let mut outcome = Outcome::default();
     let result = command();
     generator.judge(&mut outcome);
     for warning in outcome.warnings {

@@ -32,6 +32,7 @@ fn message(tally: &Tally, now: u64) -> String {
         return "warming up".to_owned();
     };
     let seconds = measured as f64 / 1e9;
-    let (records, bytes) = (tally.records() as f64 / seconds, tally.bytes() as f64 / seconds);
+    let records = tally.records() as f64 / seconds;
+    let bytes = tally.bytes() as f64 / seconds;
     format!("{records:.0} records/s, {:.1} MB/s", bytes / 1e6)
 }

@@ -98,11 +98,14 @@ mod tests {
 
     #[test]
     fn bytes_and_the_end_of_a_connection_arrive_late_and_whole() {
-        let (server, delay) = (TcpListener::bind("127.0.0.1:0").unwrap(), Duration::from_millis(20));
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let delay = Duration::from_millis(20);
         // The port that TCP has found free may be taken for UDP.
         let start = |_| start("127.0.0.1:0".parse().unwrap(), server.local_addr().unwrap(), delay).ok();
         let mut near = TcpStream::connect((0..10).find_map(start).unwrap()).unwrap();
-        let (sent, began, mut got) = (Vec::from_iter((0..3 * PIECE).map(|at| at as u8)), Instant::now(), Vec::new());
+        let sent = Vec::from_iter((0..3 * PIECE).map(|at| at as u8));
+        let began = Instant::now();
+        let mut got = Vec::new();
         near.write_all(&sent).unwrap();
         drop(near);
         server.accept().unwrap().0.read_to_end(&mut got).unwrap();

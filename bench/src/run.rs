@@ -161,8 +161,10 @@ fn play(
     // The write-back of an earlier run would stall a broker that flushes, and one stall decides the p99.9.
     DiskMeter::start(&target.data_dirs)?;
     let partitions = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum::<usize>() as i32;
-    let (bootstrap, topic) = (target.bootstrap.clone(), bench_topic.topic.clone());
-    let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
+    let bootstrap = target.bootstrap.clone();
+    let topic = bench_topic.topic.clone();
+    let client = process::own_cpu_seconds();
+    let stolen = machine::stolen_seconds();
     let pids = target.processes()?;
     let measured = scenario::run(scenario, &Stage { bootstrap, topic, partitions, pids }, brokers)?;
     Ok((Arc::new(measured.tally), measured.outcome, Resources::since(measured.broker, client, stolen)))
@@ -175,9 +177,11 @@ fn play_file(
     prefix: &str,
     quiet: bool,
 ) -> Result<(Tally, Outcome, Resources), BenchError> {
-    let (pids, title) = (target.processes()?, (!quiet).then_some(target.label.as_str()));
+    let pids = target.processes()?;
+    let title = (!quiet).then_some(target.label.as_str());
     let site = Site { bootstrap: &target.bootstrap, prefix, pids: &pids, data_dirs: &target.data_dirs, title };
-    let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
+    let client = process::own_cpu_seconds();
+    let stolen = machine::stolen_seconds();
     let (measured, disk) = openmessaging::run(options, &site)?;
     Ok((measured.tally, measured.outcome, Resources { disk, ..Resources::since(measured.broker, client, stolen) }))
 }
@@ -205,7 +209,9 @@ fn measure(
         let replaying = replay.as_ref().map(|replay| scope.spawn(move || replay.run(window)));
         let is_done = || driving.is_finished();
         progress::watch(&tally, window.from, &title, quiet, &is_done);
-        let (meter, client, stolen) = (Meter::start(&pids), process::own_cpu_seconds(), machine::stolen_seconds());
+        let meter = Meter::start(&pids);
+        let client = process::own_cpu_seconds();
+        let stolen = machine::stolen_seconds();
         progress::watch(&tally, window.until, &title, quiet, &is_done);
         // The cost of a replay would count as that of the few live records.
         let resources = Resources::since(meter.stop().filter(|_| replay.is_none()), client, stolen);
@@ -222,7 +228,8 @@ fn measure(
 
 /// Checks that the topic has gained the records of `tally`, and withdraws those that it lacks.
 fn verify(stored: Option<&Stored>, is_new: bool, tally: &Tally, outcome: &mut Outcome) {
-    let ((records, bytes), is_clean) = (tally.total(), outcome.errors.is_empty());
+    let (records, bytes) = tally.total();
+    let is_clean = outcome.errors.is_empty();
     outcome.fault("no record was written or read", u64::from(records == 0 && is_clean));
     let Some(stored) = stored else { return };
     // A failed request may have been stored nevertheless.
@@ -243,7 +250,8 @@ fn result(
     resources: Resources,
 ) -> RunResult {
     let seconds = tally.window.seconds();
-    let (records, bytes) = (tally.records(), tally.bytes());
+    let records = tally.records();
+    let bytes = tally.bytes();
     let per = |divisor: f64| resources.broker.as_ref().and_then(|used| ratio(used.cpu_s, divisor));
     let latencies: BTreeMap<_, _> = outcome.latencies.iter().map(|(what, all)| (*what, all.summary())).collect();
     let sparse = latencies.iter().filter(|(what, latency)| **what != SEND_LAG && !latency.supports(99.0));

@@ -29,7 +29,8 @@ fn millrace() -> PathBuf {
 #[ignore = "takes a minute and needs the broker's program"]
 fn clients_see_no_anomaly_while_brokers_and_networks_fail() {
     let history = std::env::temp_dir().join(format!("millrace-history-{}.jsonl", std::process::id()));
-    let (program, file) = (millrace(), history.to_str().unwrap());
+    let program = millrace();
+    let file = history.to_str().unwrap();
     let arguments = ["run", "--network", "relays", "--faults", "kill,stop,partition,one-way", "--seconds", "15"];
     let run = bench(&[&arguments[..], &["--millrace", program.to_str().unwrap(), "--history", file]].concat());
     assert!(run.status.success(), "{}", text(&run));

@@ -34,7 +34,8 @@ const READY_INTERVAL: Duration = Duration::from_millis(2);
 /// # Errors
 /// When a setting or a topic is invalid, or a broker cannot start.
 pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> {
-    let (faults, mut ports) = (Faults::default(), ReservedPorts::default());
+    let faults = Faults::default();
+    let mut ports = ReservedPorts::default();
     let peer = if args.brokers == 1 { "off" } else { ANY_PORT };
     let peers = (0..args.brokers).map(|_| ports.fill(peer)).collect::<Result<Vec<_>, _>>()?;
     let prepared = (0..peers.len()).map(|at| prepare(args, directory, at, &peers, &faults));
@@ -67,8 +68,10 @@ fn prepare(
     peers: &[String],
     faults: &Faults,
 ) -> Result<Broker, StartError> {
-    let (id, count) = ((at + 1).to_string(), peers.len().to_string());
-    let (data, seeds) = (directory.join(&id).display().to_string(), peers.join(","));
+    let id = (at + 1).to_string();
+    let count = peers.len().to_string();
+    let data = directory.join(&id).display().to_string();
+    let seeds = peers.join(",");
     let mut config = vec![
         (keys::NODE_ID.name, id.as_str()),
         (keys::LOG_DIR.name, data.as_str()),

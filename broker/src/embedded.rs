@@ -79,7 +79,8 @@ impl Broker {
         let directory = temporary.iter().map(|folder| (LOG_DIR.name, folder.path().display().to_string()));
         let ports = FREE_PORTS.into_iter().filter(|key| !is_set(key)).map(|key| (key, ANY_PORT.to_owned()));
         let given = config.iter().map(|(key, value)| (*key, (*value).to_owned()));
-        let (mut values, mut reserved) = (Vec::new(), ReservedPorts::default());
+        let mut values = Vec::new();
+        let mut reserved = ReservedPorts::default();
         for (key, value) in directory.chain(ports).chain(given) {
             let binds = key == LISTENERS.name || (key.ends_with(".listener") && !key.contains("advertised"));
             values.push(("--set", key.to_owned(), if binds { reserved.fill(&value)? } else { value }));
@@ -106,8 +107,11 @@ impl Broker {
         if self.running.is_some() {
             return Ok(());
         }
-        let (config, faults, recorder) = (self.config.clone(), self.faults.clone(), Recorder::new()?);
-        let ((report, started), (stop, stopped)) = (sync_channel(1), oneshot::channel());
+        let config = self.config.clone();
+        let faults = self.faults.clone();
+        let recorder = Recorder::new()?;
+        let (report, started) = sync_channel(1);
+        let (stop, stopped) = oneshot::channel();
         let run = move || recorder.around(|| System::new().block_on(serve(config, faults, &recorder, report, stopped)));
         let thread = std::thread::Builder::new().name("broker".to_owned()).spawn(run).map_err(StartError::Thread)?;
         let ended = |_| StartError::Thread(std::io::Error::other("the broker's thread has panicked"));
@@ -226,7 +230,8 @@ mod tests {
 
         let folder = tempfile::tempdir().unwrap();
         let kept = [("log.dir", folder.path().to_str().unwrap())];
-        let (mut first, second) = (Broker::start(&kept).unwrap(), Broker::start(&[]).unwrap());
+        let mut first = Broker::start(&kept).unwrap();
+        let second = Broker::start(&[]).unwrap();
         assert!(http(&first, "POST /api/v1/topics", r#"{"name":"kept"}"#).contains(" 201 "));
         let mut client = TcpStream::connect(first.bootstrap()).unwrap();
         client.write_all(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff").unwrap();

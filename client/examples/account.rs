@@ -33,7 +33,8 @@ pub(crate) async fn book(bootstrap: &str, amount: i64) -> Result<()> {
     let partition = TopicPartition::new(TOPIC, 0);
     consumer.assign(std::slice::from_ref(&partition))?;
     consumer.seek(&partition, 0)?;
-    let (mut balance, mut version) = (0, ABSENT);
+    let mut balance = 0;
+    let mut version = ABSENT;
     loop {
         let end = consumer.offsets(&[(partition.clone(), OffsetSpec::Latest)].into()).await?[&partition].offset;
         while consumer.position(&partition).await? < end {

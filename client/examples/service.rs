@@ -53,7 +53,8 @@ pub(crate) async fn serve<F: Future<Output = Result<(), Failure>>>(
         .with("bootstrap.servers", brokers)
         .with("group.id", "billing")
         .with("auto.offset.reset", "earliest");
-    let (producer, consumer) = (settings.producer()?.connect().await?, settings.consumer()?.connect().await?);
+    let producer = settings.producer()?.connect().await?;
+    let consumer = settings.consumer()?.connect().await?;
     consumer.subscribe(&["orders"])?;
 
     let bills = Bills::default();
@@ -62,7 +63,8 @@ pub(crate) async fn serve<F: Future<Output = Result<(), Failure>>>(
         App::new().app_data(shared.0.clone()).app_data(shared.1.clone()).service(take_order).service(list_bills)
     };
     let server = HttpServer::new(app).listen(http)?.disable_signals().run();
-    let (control, serving) = (server.handle(), tokio::spawn(server));
+    let control = server.handle();
+    let serving = tokio::spawn(server);
 
     let config = RunConfig::default().order(millrace_client::Order::Key);
     let billed = consumer.run_with(config, stop, |record| handler(record, bills.clone())).await;
@@ -75,7 +77,8 @@ pub(crate) async fn serve<F: Future<Output = Result<(), Failure>>>(
 #[actix_web::main]
 async fn main() -> Result<()> {
     let argument = |at, default: &str| std::env::args().nth(at).unwrap_or_else(|| default.to_owned());
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };

@@ -190,7 +190,9 @@ impl GroupOffsets {
     /// Offsets that belong to no member, as for a consumer with manually assigned partitions.
     #[must_use]
     pub fn new(group_id: impl Into<String>, offsets: BTreeMap<TopicPartition, OffsetAndMetadata>) -> Self {
-        let (group_id, member_id, topic_ids) = (group_id.into(), String::new(), BTreeMap::new());
+        let group_id = group_id.into();
+        let member_id = String::new();
+        let topic_ids = BTreeMap::new();
         Self { offsets, group_id, generation: -1, member_id, instance_id: None, topic_ids }
     }
 

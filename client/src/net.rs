@@ -145,7 +145,8 @@ impl<F: Front> Host<F> {
     /// # Errors
     /// The certificates or credentials in `security` cannot be used.
     pub(crate) fn start(mut front: F, config: &ClientConfig, security: &Security) -> Result<Arc<Self>> {
-        let (tls, sasl) = (security.tls().map(tls::config).transpose()?, security.sasl().cloned());
+        let tls = security.tls().map(tls::config).transpose()?;
+        let sasl = security.sasl().cloned();
         if let Some(sasl) = &sasl {
             sasl.validate()?;
             front.machine().cluster().log_in_with_tasks(sasl.credentials().cloned(), entropy()?);
@@ -153,8 +154,11 @@ impl<F: Front> Host<F> {
         front.machine().cluster().check_cluster_id();
         let counts_writes = front.machine().counts_writes();
         let reason = "a client must be created inside a tokio runtime";
-        let (runtime, clock) = (Handle::try_current().map_err(|_| ClientError::State { reason })?, Clock::start());
-        let (connections, deadline, read) = (BTreeMap::new(), Instant::NEVER, clock.now());
+        let runtime = Handle::try_current().map_err(|_| ClientError::State { reason })?;
+        let clock = Clock::start();
+        let connections = BTreeMap::new();
+        let deadline = Instant::NEVER;
+        let read = clock.now();
         let inner = Inner { front, connections, deadline, read, closed: false, tls, sasl };
         let host = Arc::new(Self {
             inner: Mutex::new(inner),

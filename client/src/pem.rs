@@ -56,7 +56,8 @@ fn new_file(input: &Path, stem: &str, extension: &str) -> String {
 #[must_use]
 pub fn store_conversion(path: &Path, stem: &str, is_pkcs12: bool) -> String {
     let file = shell::word(&path.display().to_string());
-    let (p12, pem) = (new_file(path, stem, "p12"), new_file(path, stem, "pem"));
+    let p12 = new_file(path, stem, "p12");
+    let pem = new_file(path, stem, "pem");
     if is_pkcs12 {
         format!("`openssl pkcs12 -in {file} -nodes -out {pem}` (add -legacy if OpenSSL calls its cipher unsupported)")
     } else {
@@ -77,7 +78,8 @@ impl PemError {
     fn text(&self) -> String {
         let subject = self.file.as_ref().map_or_else(|| "the PEM text".to_owned(), |path| path.display().to_string());
         let path = self.file.as_deref().unwrap_or_else(|| Path::new("FILE"));
-        let (file, out) = (shell::word(&path.display().to_string()), |stem| new_file(path, stem, "pem"));
+        let file = shell::word(&path.display().to_string());
+        let out = |stem| new_file(path, stem, "pem");
         let convert = |what: &str, command: String| {
             format!("{subject} is {what}; convert it to PEM with {command}, and use the result in its place")
         };
@@ -87,7 +89,8 @@ impl PemError {
             Problem::Jks => convert("a Java key store (JKS)", store_conversion(path, "store", false)),
             Problem::Pkcs12 => convert("a PKCS#12 store", store_conversion(path, "store", true)),
             Problem::Pkcs7 { is_der } => {
-                let (form, out) = (if *is_der { "DER" } else { "PEM" }, out("certificate"));
+                let form = if *is_der { "DER" } else { "PEM" };
+                let out = out("certificate");
                 convert("a PKCS#7 bundle", format!("`openssl pkcs7 -inform {form} -in {file} -print_certs -out {out}`"))
             }
             Problem::DerCertificate => convert(
@@ -204,7 +207,8 @@ fn normalize(pem: &[u8], wanted: &[u8]) -> Result<Secret<Vec<u8>>, PemError> {
     while let Some(start) = find(rest, b"-----BEGIN ") {
         let section = &rest[start + DASHES.len()..];
         let parts = find(section, DASHES).and_then(|label_end| {
-            let (label, after) = (&section[..label_end], &section[label_end + DASHES.len()..]);
+            let label = &section[..label_end];
+            let after = &section[label_end + DASHES.len()..];
             let (body, end) = after.split_at(find(after, b"-----END ")?);
             Some((label, body, end.split_at(find(&end[DASHES.len()..], DASHES)? + 2 * DASHES.len())))
         });
@@ -283,7 +287,8 @@ mod tests {
 
     #[test]
     fn a_file_in_utf_16_is_read() {
-        let (pair, file) = (pair(), tempfile::NamedTempFile::new().unwrap());
+        let pair = pair();
+        let file = tempfile::NamedTempFile::new().unwrap();
         let text = format!("\u{feff}{}", pair.cert.pem());
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
             std::fs::write(&file, text.encode_utf16().flat_map(bytes).collect::<Vec<_>>()).unwrap();
@@ -299,7 +304,8 @@ mod tests {
 
     #[test]
     fn a_file_of_another_format_gets_its_conversion_command() {
-        let (pair, folder) = (pair(), tempfile::tempdir().unwrap());
+        let pair = pair();
+        let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store");
         for (bytes, expected) in [
             (vec![0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2], "keytool -importkeystore -srckeystore"),

@@ -142,7 +142,8 @@ impl Producer {
         core: ProducerCore,
         Secured { config, security, partitioner, .. }: &Secured<ProducerConfig>,
     ) -> Result<Self> {
-        let (changed, id) = (Arc::new(Notify::new()), &config.client.client_id);
+        let changed = Arc::new(Notify::new());
+        let id = &config.client.client_id;
         let front = ProducerFront {
             core: core.with_partitioner(partitioner.clone()),
             batches: BTreeMap::new(),

@@ -13,7 +13,8 @@ pub(crate) async fn resolve(address: &(Arc<str>, u16)) -> std::io::Result<Vec<So
         return Ok(vec![SocketAddr::new(address, *port)]);
     }
     let (send, receive) = oneshot::channel();
-    let (host, port) = (Arc::clone(host), *port);
+    let host = Arc::clone(host);
+    let port = *port;
     let look_up = move || {
         // `send` fails only if the connection attempt was cancelled and no longer needs the addresses.
         let _ignored = send.send((&*host, port).to_socket_addrs().map(Iterator::collect));

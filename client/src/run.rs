@@ -97,7 +97,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
         mut handler: impl FnMut(T) -> F,
     ) -> Result<()> {
         let mut stop = pin!(async { _ = stop.await }.fuse());
-        let (woken, mut turn_ends) = (Arc::clone(&self.woken), self.now().after(TURN));
+        let woken = Arc::clone(&self.woken);
+        let mut turn_ends = self.now().after(TURN);
         loop {
             let mut now = self.now();
             if now >= turn_ends {
@@ -114,7 +115,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
             if self.scheduler.has_stopped() {
                 return self.error.take().map_or(Ok(()), Err);
             }
-            let (has_ended, has_started) = (self.resume(now), self.start(turn_ends, &mut handler));
+            let has_ended = self.resume(now);
+            let has_started = self.start(turn_ends, &mut handler);
             if has_ended || has_started || longest.is_zero() {
                 continue;
             }
@@ -162,7 +164,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
 
     /// Polls the handlers that were woken, and cancels the overdue ones. Returns whether any has ended.
     fn resume(&mut self, now: Instant) -> bool {
-        let (before, mut at) = (self.busy.len(), 0);
+        let before = self.busy.len();
+        let mut at = 0;
         while let Some(busy) = self.busy.get_mut(at) {
             let outcome = match busy.slot.resume() {
                 Poll::Ready(outcome) => outcome,
@@ -210,10 +213,14 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
     }
 
     fn failed(&mut self, task: Task, failure: &Failure) {
-        let (now, is_permanent) = (self.now(), failure.is_permanent);
+        let now = self.now();
+        let is_permanent = failure.is_permanent;
         let Some(failed) = self.scheduler.failed(now, task, is_permanent) else { return };
-        let (record, attempts) = (failed.item.record(), failed.attempts);
-        let (topic, partition, offset) = (Arc::clone(&record.topic), record.partition, record.offset);
+        let record = failed.item.record();
+        let attempts = failed.attempts;
+        let topic = Arc::clone(&record.topic);
+        let partition = record.partition;
+        let offset = record.offset;
         tracing::warn!(%topic, partition, offset, attempts, is_permanent, %failure, "a handler has failed");
         if !failed.is_retried && !self.source.give_up(&mut self.scheduler, task.window, is_permanent) {
             let reason = Arc::from(failure.to_string());

@@ -181,7 +181,8 @@ impl Properties {
         let mut producer = self.apply(Secured::plain(ProducerConfig::new("")), PRODUCER, &mut faults);
         let buffer = or_note(self.kibibytes(BUFFER_KIB), &mut faults);
         let common = self.client(faults)?;
-        (producer.config.client, producer.security) = (common.config, common.security);
+        producer.config.client = common.config;
+        producer.security = common.security;
         let config = &mut producer.config;
         config.buffer_memory = buffer.unwrap_or(config.buffer_memory);
         zero_is_unlimited(&mut config.delivery_timeout);
@@ -225,7 +226,8 @@ impl Properties {
             }
         }
         let common = self.client(faults)?;
-        (config.client, consumer.security) = (common.config, common.security);
+        config.client = common.config;
+        consumer.security = common.security;
         config.validate().map(|()| consumer)
     }
 

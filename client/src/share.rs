@@ -131,7 +131,8 @@ impl Shared {
 
     /// The one way out: waits for the jobs, commits, and leaves the group, all within one time limit.
     fn leave(&self, closes: bool) -> impl Future<Output = Result<AcknowledgementResults>> + use<> {
-        let (host, limit) = (Arc::clone(&self.host), self.close_timeout);
+        let host = Arc::clone(&self.host);
+        let limit = self.close_timeout;
         host.with(|front, _| {
             front.is_closing |= closes;
             front.core.stop_reading();
@@ -139,7 +140,8 @@ impl Shared {
         self.host.spawn(async move {
             let deadline = Instant::now() + limit;
             let drained = timeout(DRAIN_TIMEOUT.min(limit / 2), host.until(|front| !front.core.has_jobs())).await;
-            let ((send, mut results), (tell, left)) = (oneshot::channel(), oneshot::channel());
+            let (send, mut results) = oneshot::channel();
+            let (tell, left) = oneshot::channel();
             host.with(|front, now| {
                 front.commits.insert(front.core.leave(now), send);
                 front.leaving.push(tell);
@@ -297,7 +299,8 @@ impl Secured<ShareConfig> {
     /// # Errors
     /// The configuration is invalid, or a file with certificates or a token cannot be used.
     pub fn connect_lazy(self) -> Result<ShareConsumer> {
-        let (core, changed) = (ShareCore::new(self.config.clone(), Random::new(seed()))?, Arc::new(Notify::new()));
+        let core = ShareCore::new(self.config.clone(), Random::new(seed()))?;
+        let changed = Arc::new(Notify::new());
         let client = &self.config.client;
         let front = ShareFront {
             core,
@@ -308,7 +311,8 @@ impl Secured<ShareConfig> {
             unseen: None,
             totals: TOTALS.map(|name| (Total::new(name, &client.client_id), 0)),
         };
-        let (host, interval) = (Host::start(front, client, &self.security)?, self.config.max_poll_interval / 3);
+        let host = Host::start(front, client, &self.security)?;
+        let interval = self.config.max_poll_interval / 3;
         let close_timeout = client.api_timeout.min(CLOSE_TIMEOUT);
         Ok(ShareConsumer(Arc::new(Shared { host, changed, wake_interval: interval.min(MAX_WAIT), close_timeout })))
     }

@@ -71,7 +71,8 @@ impl Lags {
         let mut former = std::mem::take(&mut self.levels);
         for (partition, lag) in lags {
             let mut level = former.remove(partition).unwrap_or_else(|| {
-                let (topic, index) = (partition.topic.to_string(), partition.partition.to_string());
+                let topic = partition.topic.to_string();
+                let index = partition.partition.to_string();
                 let labels = [("client_id", self.client_id.clone()), ("topic", topic), ("partition", index)];
                 Level(gauge!("millrace_client_lag_records", &labels), 0.0)
             });

@@ -86,7 +86,9 @@ impl ValidBatches {
         let target = limits.compression.filter(|_| !header.is_control()).unwrap_or(codec);
         let stamped = limits.timestamp_type == TimestampType::LogAppendTime;
         let mut payload = records.slice(HEADER_LEN..);
-        let (mut keyed, mut schemas, mut is_rewritten) = (None, None, false);
+        let mut keyed = None;
+        let mut schemas = None;
+        let mut is_rewritten = false;
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         let is_scanned = !is_needed && limits.distrust(&header, now);
         if is_scanned && let Some(found) = scanned.or_else(|| scan(&header, &payload, limits, now, scan::MAX_BYTES)) {

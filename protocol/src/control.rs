@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn a_marker_has_kafkas_bytes_and_is_read_back() {
-        let (producer, flow) = (Producer { id: 7, epoch: 3 }, TransactionFlow::V1);
+        let producer = Producer { id: 7, epoch: 3 };
+        let flow = TransactionFlow::V1;
         let commit =
             Marker { producer, outcome: TransactionOutcome::Commit, flow, coordinator_epoch: 9, decided_at: None };
         let batch = marker_batch(&commit, 5).expect("builds");

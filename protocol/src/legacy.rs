@@ -32,7 +32,9 @@ pub fn is_legacy(bytes: &[u8]) -> bool {
 /// An old message that is cut off is left out. A damaged one ends the conversion, and stays as it is.
 #[must_use]
 pub fn upgrade(records: Bytes) -> Bytes {
-    let (mut out, mut kept, mut rest) = (Vec::new(), 0, &records[..]);
+    let mut out = Vec::new();
+    let mut kept = 0;
+    let mut rest = &records[..];
     while rest.len() > MAGIC_AT {
         let (at, Some(size)) = (records.len() - rest.len(), size_of(rest)) else { break };
         let Some((entry, later)) = rest.split_at_checked(size) else {
@@ -76,11 +78,14 @@ impl<'a> Message<'a> {
     fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let (mut entry, rest) = bytes.split_at_checked(size_of(bytes)?).filter(|(entry, _)| is_legacy(entry))?;
         *bytes = rest;
-        let (offset, _length, crc) = (entry.get_i64(), entry.get_i32(), entry.get_u32());
+        let offset = entry.get_i64();
+        let _length = entry.get_i32();
+        let crc = entry.get_u32();
         if crc != crc32(entry) {
             return None;
         }
-        let (magic, attributes) = (entry.get_u8(), entry.try_get_u8().ok()?);
+        let magic = entry.get_u8();
+        let attributes = entry.try_get_u8().ok()?;
         let timestamp = if magic == 0 { -1 } else { entry.try_get_i64().ok()? };
         let mut field = || {
             let Ok(length) = usize::try_from(entry.try_get_i32().ok()?) else { return Some(None) };
@@ -113,7 +118,8 @@ fn convert(entry: &[u8]) -> Option<Vec<u8>> {
     let outer = Message::take(&mut &*entry)?;
     let codec = Codec::from_number(outer.attributes & CODEC_MASK)?;
     let plain = outer.unpack(codec, entry)?;
-    let (mut rest, mut records) = (&*plain, Vec::new());
+    let mut rest = &*plain;
+    let mut records = Vec::new();
     let first = Message::take(&mut &*rest)?;
     let mut header = BatchHeader { last_offset_delta: -1, ..BatchHeader::empty(first.timestamp) };
     while !rest.is_empty() {
@@ -122,7 +128,8 @@ fn convert(entry: &[u8]) -> Option<Vec<u8>> {
             i32::try_from(offset.checked_sub(first.offset)?).ok().filter(|at| *at > header.last_offset_delta)?;
         let fields = RecordFields { key, value, headers: std::iter::empty() };
         fields.put(&mut records, timestamp.wrapping_sub(first.timestamp), delta);
-        (header.last_offset_delta, header.records) = (delta, header.records + 1);
+        header.last_offset_delta = delta;
+        header.records = header.records + 1;
         header.max_timestamp = header.max_timestamp.max(timestamp);
     }
     // The inner offsets are absolute in format 0 and relative in format 1. In both, the outer one is that of the last.

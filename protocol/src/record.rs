@@ -119,7 +119,8 @@ impl RecordIter {
     /// The batch is incomplete, or its records cannot be decompressed within the limit.
     pub fn with_limit(bytes: &Bytes, limit: usize) -> Result<Self, RecordError> {
         let header = BatchHeader::parse(bytes)?;
-        let (size, available) = (header.size(), bytes.len());
+        let size = header.size();
+        let available = bytes.len();
         if available < size {
             return Err(RecordError::Short { size, available });
         }

@@ -34,7 +34,8 @@ impl BatchHeader {
         let mut header = Self { records: 0, length: Self::empty_length(), ..*self };
         header.set_codec(Codec::None);
         header.set_delete_horizon(None);
-        (header.base_timestamp, header.max_timestamp) = (self.latest_timestamp(), self.latest_timestamp());
+        header.base_timestamp = self.latest_timestamp();
+        header.max_timestamp = self.latest_timestamp();
         header.with_checksum()
     }
 
@@ -62,7 +63,8 @@ impl BatchHeader {
         let base_timestamp = kept.peek().map_or(self.max_timestamp, timestamp);
         let mut header = Self { records: 0, base_timestamp, ..*self };
         header.set_delete_horizon(horizon);
-        let (mut batch, mut latest) = (vec![0; HEADER_LEN], None);
+        let mut batch = vec![0; HEADER_LEN];
+        let mut latest = None;
         for record in kept {
             record.put(&mut batch, timestamp(&record).wrapping_sub(header.base_timestamp));
             header.records = header.records.saturating_add(1);

@@ -150,7 +150,8 @@ impl AbortedList {
 
     /// Frees the list's memory, and reads it from `mapped` from now on. `mapped` must have the same bytes.
     pub(crate) fn use_mapped(&mut self, mapped: MappedAborts) {
-        (self.owned, self.mapped) = (Vec::new(), Some(Arc::new(mapped)));
+        self.owned = Vec::new();
+        self.mapped = Some(Arc::new(mapped));
     }
 
     /// Returns the transactions that begin before the end of `offsets` and whose marker is not before its start.
@@ -262,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_search_finds_exactly_the_overlapping_transactions_of_a_list_that_was_mapped_meanwhile() {
-        let (all, mut list) = (transactions(), AbortedList::default());
+        let all = transactions();
+        let mut list = AbortedList::default();
         for (last, transaction) in all.iter().enumerate() {
             list.push(*transaction);
             if last % 3 == 0 {

@@ -218,7 +218,8 @@ impl LogConfig {
 
     /// The place of the segments of the log in `dir`.
     pub(crate) fn home(&self, disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition) -> SegmentDirectory {
-        let (pool, journal) = (self.open_segments.clone(), self.journal.clone());
+        let pool = self.open_segments.clone();
+        let journal = self.journal.clone();
         SegmentDirectory {
             disk: Arc::clone(disk),
             dir: dir.to_owned(),

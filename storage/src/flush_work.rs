@@ -49,7 +49,9 @@ impl FlushWork {
                 self.files.push(file);
             }
         }
-        (self.bytes, self.upto, self.epoch) = (self.bytes + later.bytes, later.upto, later.epoch);
+        self.bytes = self.bytes + later.bytes;
+        self.upto = later.upto;
+        self.epoch = later.epoch;
     }
 
     /// Flushes each file.

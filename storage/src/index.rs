@@ -269,7 +269,8 @@ pub(crate) fn summary_len(front: &[u8]) -> Option<usize> {
 /// Checks the first `length` bytes by the checksum that follows them. Returns them, and the bytes after the checksum.
 fn split_checked(bytes: &[u8], length: usize) -> Result<(Reader<'_, BigEndian>, &[u8]), IndexFileError> {
     let mut from = Reader::<BigEndian>::new(bytes);
-    let (covered, crc) = (from.take(length, "part")?, from.get::<u32>("checksum")?);
+    let covered = from.take(length, "part")?;
+    let crc = from.get::<u32>("checksum")?;
     if crc == crc32c(covered) { Ok((Reader::new(covered), from.rest())) } else { Err(IndexFileError::Crc) }
 }
 
@@ -299,9 +300,13 @@ fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), IndexFileError
     if !(WITHOUT_ABORTED..=FORMAT_VERSION).contains(&version) {
         return Err(IndexFileError::Version(version));
     }
-    let (estimated, base, next) = (head.get::<u16>("estimated")? == 1, head.get("base")?, head.get("next")?);
-    let (used, max_timestamp) = (head.get("used")?, head.get("timestamp")?);
-    let (epochs, entries) = (head.get::<u32>("epochs")? as usize, head.get::<u32>("entries")? as usize);
+    let estimated = head.get::<u16>("estimated")? == 1;
+    let base = head.get("base")?;
+    let next = head.get("next")?;
+    let used = head.get("used")?;
+    let max_timestamp = head.get("timestamp")?;
+    let epochs = head.get::<u32>("epochs")? as usize;
+    let entries = head.get::<u32>("entries")? as usize;
     let aborted = aborted_range(bytes).ok_or(IndexFileError::Short)?;
     let (mut from, rest) = split_checked(bytes, aborted.end.saturating_add(epochs.saturating_mul(EPOCH_LEN)))?;
     from.take(aborted.start, "head")?;

@@ -28,15 +28,18 @@ pub(crate) fn intact_runs(
     intact: impl Fn(&[u8], Offset) -> Option<BatchHeader>,
 ) -> Vec<Run> {
     let batch_at = |at: usize, offset: Offset| intact(bytes.get(at..)?, offset);
-    let (mut runs, mut at) = (Vec::<Run>::new(), 0);
+    let mut runs = Vec::<Run>::new();
+    let mut at = 0;
     loop {
         while let Some(header) = batch_at(at, next) {
-            let (end, after) = (at + header.size(), header.last_offset() + 1);
+            let end = at + header.size();
+            let after = header.last_offset() + 1;
             match runs.last_mut().filter(|run| run.positions.end == at) {
                 Some(run) => (run.positions.end, run.offsets.end) = (end, after),
                 None => runs.push(Run { positions: at..end, offsets: next..after }),
             }
-            (at, next) = (end, after);
+            at = end;
+            next = after;
         }
         let Some(place) = (next < end).then(|| resume(bytes, at, next..end, batch_at)).flatten() else { return runs };
         (at, next) = place;
@@ -50,7 +53,8 @@ fn resume(
     rest: Range<Offset>,
     batch_at: impl Fn(usize, Offset) -> Option<BatchHeader>,
 ) -> Option<(usize, Offset)> {
-    let (next, header_at) = (rest.start, |at: usize| BatchHeader::parse(bytes.get(at..)?).ok());
+    let next = rest.start;
+    let header_at = |at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
     let claimed = header_at(at).filter(|header| header.last_offset_delta >= 0);
     let claimed = claimed.map(|header| (at + header.size(), next + i64::from(header.last_offset_delta) + 1));
     let is_confirmed = |(end, after): &(usize, Offset)| match header_at(*end) {

@@ -38,7 +38,8 @@ pub(crate) struct SegmentLock(Arc<Shared>);
 impl SegmentLock {
     /// Returns a permit to replace segments of the log as it is now.
     pub(crate) fn permit(&self, home: &SegmentDirectory, published: &Arc<PublishedLog>, poison: &Poison) -> Permit {
-        let (shared, generation) = (self.0.clone(), self.0.generation.load(Ordering::Acquire));
+        let shared = self.0.clone();
+        let generation = self.0.generation.load(Ordering::Acquire);
         Permit { shared, generation, home: home.clone(), published: published.clone(), poison: poison.clone() }
     }
 

@@ -74,7 +74,8 @@ fn jobs(
     tested: &BTreeSet<&Crate>,
     affected: &BTreeSet<&Crate>,
 ) -> Result<Vec<Job>, String> {
-    let (broker, sim) = (crates.named("broker")?, crates.named("sim")?);
+    let broker = crates.named("broker")?;
+    let sim = crates.named("sim")?;
     // Cargo builds the binary of a crate together with its test programs.
     let mut others = vec![(broker, "processes"), (sim, "seeds")];
     others.retain(|(one, _)| affected.contains(one));

@@ -33,7 +33,8 @@ const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio"
 /// that runs them separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     let clean_commit = || git::head(root).ok().filter(|_| git::is_clean(root, &["."]) == Ok(true));
-    let (start, subject) = (Instant::now(), clean_commit());
+    let start = Instant::now();
+    let subject = clean_commit();
     let result = checks(root, skip_tests);
     if !skip_tests && subject.is_some() && subject == clean_commit() {
         let outcome = if result.is_ok() { Outcome::Passed } else { Outcome::Failed };
@@ -75,7 +76,8 @@ pub(crate) fn clippy(root: &Path) -> Result<(), String> {
 /// Runs two steps side by side.
 pub(crate) fn together<T: Send>(first: impl FnOnce() -> T + Send, second: impl FnOnce() -> T) -> (T, T) {
     std::thread::scope(|scope| {
-        let (first, second) = (scope.spawn(first), second());
+        let first = scope.spawn(first);
+        let second = second();
         (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
     })
 }

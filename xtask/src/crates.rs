@@ -83,7 +83,8 @@ impl Crates {
 
     /// Returns `changed`, and the crates whose code or tests contain them.
     pub(crate) fn affected_by<'a>(&'a self, changed: &BTreeSet<&'a Crate>) -> BTreeSet<&'a Crate> {
-        let (mut affected, mut linked) = (changed.clone(), changed.clone());
+        let mut affected = changed.clone();
+        let mut linked = changed.clone();
         let mut waiting: Vec<&Crate> = changed.iter().copied().collect();
         while let Some(used) = waiting.pop() {
             // xtask lists crates only for their features.

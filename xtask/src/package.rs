@@ -79,7 +79,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         Some(ready) => program(root, Some(ready))?,
         None => compile(root, &options.arch, &options.profile, &output)?,
     };
-    let (binary, folder, base) = (binary.as_os_str(), OsStr::new(&output), options.base.as_deref().unwrap_or_default());
+    let binary = binary.as_os_str();
+    let folder = OsStr::new(&output);
+    let base = options.base.as_deref().unwrap_or_default();
     let build = |kind: &Kind| match kind {
         Kind::Binary => Ok(()),
         Kind::Archive => script::run(root, "packaging/archive.sh", &[binary, folder]),

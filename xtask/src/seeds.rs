@@ -97,7 +97,8 @@ pub(crate) fn repeated(command: &str) -> Option<&str> {
 /// failures.
 pub(crate) fn few(root: &Path, count: Option<u64>) -> Result<(), String> {
     let simulator = Programs::build(root)?.binary("millrace-sim")?;
-    let (commit, first) = (git::head(root)?, first_seed(root)?);
+    let commit = git::head(root)?;
+    let first = first_seed(root)?;
     let sweep = |kind: &Kind| {
         let Err(failed) = kind.sweep(&simulator, first, count.unwrap_or(kind.in_gate)) else { return Ok(()) };
         let step = format!("seeds {}", kind.name());

@@ -71,7 +71,8 @@ impl Sweep {
         limit::catch_interrupt()?;
         let Err(output) = job.run_for_output().map(|printed| print!("{printed}")) else { return Ok(()) };
         // The options are the caller's, so only a violation is a fault of the code.
-        let (step, commit) = (format!("seeds {}", kind.trim_start_matches('-')), git::head(root)?);
+        let step = format!("seeds {}", kind.trim_start_matches('-'));
+        let commit = git::head(root)?;
         for finding in seeds::findings(&kind, &options, &output).inputs {
             finding.of(&step, &commit).record(root)?;
         }

@@ -39,7 +39,8 @@ impl Simulator {
         };
         let merged = folder.join("sim.profdata");
         if !merged.exists() {
-            let (tool, profile) = (profdata()?, folder.join("profile"));
+            let tool = profdata()?;
+            let profile = folder.join("profile");
             let recording = build(format!("-Cprofile-generate={}", profile.display()))?;
             let (from, seeds) = TRAINING;
             let train = |kind| seeds::job(&recording, kind, &format!("--from {from} --seeds {seeds}")).run();

@@ -113,7 +113,8 @@ impl Outcomes {
     /// Records an `ack` or `error` line that the client printed at time `now`. Other lines are ignored.
     fn note(&mut self, line: &str, now: u64) {
         let mut words = line.splitn(3, ' ');
-        let (kind, number) = (words.next(), words.next().and_then(|number| number.parse::<u64>().ok()));
+        let kind = words.next();
+        let number = words.next().and_then(|number| number.parse::<u64>().ok());
         match (kind, number) {
             (Some("ack"), Some(number)) => {
                 let before = if self.highest.is_none() { now } else { self.last_ns };

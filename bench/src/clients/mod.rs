@@ -38,7 +38,8 @@ const BACK: Duration = Duration::from_secs(1);
 /// # Errors
 /// A client does not build, or the cluster does not start or recover.
 pub(crate) fn run(options: &Clients) -> Result<(), BenchError> {
-    let (mut drivers, mut skipped) = (Vec::new(), Vec::new());
+    let mut drivers = Vec::new();
+    let mut skipped = Vec::new();
     for driver in Driver::find(&options.drivers, &options.client, &options.build)? {
         match driver.build()? {
             None => drivers.push(driver),
@@ -75,7 +76,8 @@ impl<'a> TestCluster<'a> {
         std::fs::create_dir_all(&logs).map_err(failed(0, "make the folder for the logs of"))?;
         let places = (options.port..options.port + BROKERS).map(|port| Place::local(port, port + BROKERS, None));
         let launcher = Launcher::new(&options.millrace, folder.path(), &options.set, places.collect());
-        let (mut all, bootstrap) = (Launch::cluster(&launcher, "clients")?, launcher.bootstrap());
+        let mut all = Launch::cluster(&launcher, "clients")?;
+        let bootstrap = launcher.bootstrap();
         all.iter_mut().for_each(|launch| launch.log = Some(logs.join(format!("broker-{}.log", launch.id))));
         let cluster = Self { options, bootstrap, logs, brokers: Brokers::start(all)?, _folder: folder };
         cluster.watched().create(3, &[("min.insync.replicas".to_owned(), "2".to_owned())])?;

@@ -61,7 +61,8 @@ impl Measured {
         self.given_up += outcomes.undelivered();
         self.first_error = self.first_error.take().or(outcomes.first_error);
         let spread = |of: fn(&Trial) -> f64| Spread::of(&self.trials.iter().map(of).collect::<Vec<_>>());
-        (self.longest_ms, self.return_ms) = (spread(|trial| trial.longest_ms), spread(|trial| trial.return_ms));
+        self.longest_ms = spread(|trial| trial.longest_ms);
+        self.return_ms = spread(|trial| trial.return_ms);
     }
 }
 
@@ -107,7 +108,9 @@ impl Display for Report<'_> {
                 Action::Term => "stopped (SIGTERM)",
             };
             let (Some(longest), Some(back)) = (it.longest_ms, it.return_ms) else { continue };
-            let (median, worst, back) = (longest.median, longest.max, back.max);
+            let median = longest.median;
+            let worst = longest.max;
+            let back = back.max;
             let Measured { client, rate, given_up, .. } = it;
             let worst = if it.trials.iter().all(|trial| trial.recovered) {
                 format!("{worst:.0}")

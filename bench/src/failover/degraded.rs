@@ -122,7 +122,8 @@ fn phases(loads: &[Load]) -> [Phase; 4] {
         loads.iter().for_each(|load| all.merge(&load.latencies(name)));
         all.summary()
     };
-    let (healthy, dead) = (merged(HEALTHY), merged(DEAD));
+    let healthy = merged(HEALTHY);
+    let dead = merged(DEAD);
     let by = |us: u64, base: u64| us as f64 / base.max(1) as f64;
     [HEALTHY, FIRST, LATER, DEAD].map(|name| {
         let latency = merged(name);

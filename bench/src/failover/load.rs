@@ -175,7 +175,8 @@ async fn send(
 ) -> Result<(), BenchError> {
     let mut tick = interval(Duration::from_nanos(1_000_000_000 / rate.max(1)).max(Duration::from_nanos(1)));
     tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let (mut values, size) = (Values::new(1), record.value.as_ref().map_or(0, bytes::Bytes::len));
+    let mut values = Values::new(1);
+    let size = record.value.as_ref().map_or(0, bytes::Bytes::len);
     while !progress.stop.load(Ordering::Acquire) {
         let sent_ns = clock::next_due(&mut tick).await;
         let phase = *progress.phase.lock().unwrap_or_else(PoisonError::into_inner);

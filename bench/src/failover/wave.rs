@@ -85,7 +85,8 @@ pub(super) fn run(options: &Failover, partitions: i32, brokers: &mut Brokers) ->
     }
     let stored = Stored::from_now(&options.bootstrap, topic)?;
     let waves = Waves::start(options, partitions, producer_config(options)?)?;
-    let (mut trials, mut failed) = (Vec::new(), 0);
+    let mut trials = Vec::new();
+    let mut failed = 0;
     for number in 1..=options.trials {
         lead_all(options, &cluster, partitions, leader, ids.len())?;
         pause(options.settle);

@@ -34,7 +34,8 @@ pub(super) fn write(
     partitions: impl Iterator<Item = i32>,
     batch: &Bytes,
 ) -> Result<(u32, Option<ErrorCode>), BenchError> {
-    let (mut refused, mut first) = (0, None);
+    let mut refused = 0;
+    let mut first = None;
     let mut waiting = VecDeque::new();
     let mut answer = |connection: &mut Connection, correlation| {
         let code = error_code(connection.receiver.receive(correlation)?);

@@ -23,7 +23,9 @@ const IDLE: Duration = Duration::from_secs(20);
 pub(super) fn lead(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut broker = Broker::start_cluster(options, Setup::default(), BROKERS)?;
     let empty = broker.usage()?.anonymous_mib;
-    let (mut cluster, mut topics, begun) = (broker.await_ready()?, Vec::new(), Instant::now());
+    let mut cluster = broker.await_ready()?;
+    let mut topics = Vec::new();
+    let begun = Instant::now();
     for (name, partitions) in wide_topics(size) {
         cluster.create_plain(&name, partitions, BROKERS.cast_signed(), &[])?;
         topics.push(name);

@@ -23,7 +23,8 @@ const SETUP: Setup =
 /// creation. Then measures how long the broker takes to stop during a second removal of the same size.
 pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut broker = Broker::start(options, SETUP)?;
-    let (mut cluster, mut connection) = (broker.await_ready()?, broker.connect()?);
+    let mut cluster = broker.await_ready()?;
+    let mut connection = broker.connect()?;
     fill::topic(&mut cluster, "written", 1, &[])?;
     for name in ["first", "second"] {
         fill::segments(&mut cluster, &mut connection, name, size)?;

@@ -16,7 +16,8 @@ pub(super) fn under_a_limit(options: &Growth, size: u32) -> Result<Vec<Figure>, 
     let broker = Broker::start(options, SETUP)?;
     let partitions = partitions(size)?;
     fill::topic(&mut broker.await_ready()?, "many", partitions, &[("flush.messages", "1000")])?;
-    let (mut connection, batch) = (broker.connect()?, fill::batch(100)?);
+    let mut connection = broker.connect()?;
+    let batch = fill::batch(100)?;
     let begun = Instant::now();
     let (first, _) = fill::write(&mut connection, "many", 0..partitions, &batch)?;
     let (again, _) = fill::write(&mut connection, "many", 0..partitions, &batch)?;

@@ -43,7 +43,8 @@ pub(super) fn spread(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(Str
     let mut brokers = (1..=5).map(|n| Cluster::open(&fleet.address(n))).collect::<Result<Vec<_>, _>>()?;
     let mut times = Vec::new();
     for (trial, at) in (0..options.trials * 20).zip((0..brokers.len()).cycle()) {
-        let (name, begun) = (format!("spread-{trial}"), Instant::now());
+        let name = format!("spread-{trial}");
+        let begun = Instant::now();
         brokers[at].create_plain(&name, 1, 3, &[])?;
         for broker in &mut brokers {
             while !broker.has_topic(&name)? {

@@ -124,10 +124,12 @@ impl<'a> Run<'a> {
 
     /// Stops the load, and checks that every record was acknowledged and is read once.
     fn end(mut self) -> Result<Vec<(String, Duration)>, BenchError> {
-        let (mut sent, mut failed) = (0, 0);
+        let mut sent = 0;
+        let mut failed = 0;
         for producer in std::mem::take(&mut self.producers) {
             let totals = producer.finish()?;
-            (sent, failed) = (sent + totals.sent, failed + totals.failed);
+            sent = sent + totals.sent;
+            failed = failed + totals.failed;
         }
         self.read_on()?;
         if failed > 0 || self.read != sent {

@@ -105,7 +105,8 @@ pub(crate) fn run(options: &Neighbour) -> Result<(), BenchError> {
                     .map(|it| format!("{:.2} ({:.2}-{:.2})", it.median, it.min, it.max))
                     .unwrap_or_default()
             };
-            let (p50, p99) = (column(|it| it.latency.p50_us as f64 / 1e3), column(|it| it.latency.p99_us as f64 / 1e3));
+            let p50 = column(|it| it.latency.p50_us as f64 / 1e3);
+            let p99 = column(|it| it.latency.p99_us as f64 / 1e3);
             println!("{name:<18} {p50:>24} {p99:>24} {:>24}", column(|it| it.greedy_megabytes_per_second));
         }
     })

@@ -60,7 +60,8 @@ fn measure(
     beside: Beside,
     warm_up: Duration,
 ) -> Result<(Latencies, u64), BenchError> {
-    let (small, large) = (batch(100)?, batch(options.batch_size as usize)?);
+    let small = batch(100)?;
+    let large = batch(options.batch_size as usize)?;
     let own = led.partitions.first().copied().unwrap_or(0);
     let others = led.partitions.get(1..).filter(|others| !others.is_empty()).unwrap_or(&led.partitions);
     let count = if beside == Beside::Nobody { 0 } else { options.connections as usize };
@@ -73,7 +74,8 @@ fn measure(
     let greedy = others.iter().cycle().take(count).map(open).collect::<Result<Vec<_>, BenchError>>()?;
     let connection = Connection::open(&led.address)?;
     let head = Head::new(name, own, Acks::All, &small)?;
-    let (window, large) = (Window::new(now_ns(), warm_up, options.duration), &large);
+    let window = Window::new(now_ns(), warm_up, options.duration);
+    let large = &large;
     let tally = &Tally::new(window);
     thread::scope(|scope| {
         let threads: Vec<_> = greedy
@@ -82,7 +84,8 @@ fn measure(
             .collect();
         let latencies = trickle(connection, head, &small, options.rate, tally);
         threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| BenchError::Worker)?)?;
-        let (latencies, records) = (latencies?, tally.total().0);
+        let latencies = latencies?;
+        let records = tally.total().0;
         Stored::from_start(&options.bootstrap, name).require(records..=records)?;
         Ok((latencies, tally.bytes()))
     })
@@ -124,7 +127,8 @@ fn trickle(
 
 /// Sends as fast as the broker answers, and ignores the waits in its responses. Only its bytes count in `tally`.
 fn flood(mut connection: Connection, mut head: Head, batch: &[u8], tally: &Tally) -> Result<(), BenchError> {
-    let (mut sent, mut answered) = (0, 0);
+    let mut sent = 0;
+    let mut answered = 0;
     loop {
         while sent - answered < IN_FLIGHT && now_ns() < tally.window.until {
             head.send(&mut connection.sender, sent, batch)?;
@@ -152,7 +156,8 @@ fn check(operation: &str, code: i16) -> Result<(), BenchError> {
 
 /// Returns a batch with one record of `bytes`.
 fn batch(bytes: usize) -> Result<Bytes, BenchError> {
-    let (mut batch, value) = (BatchBuilder::with_capacity(bytes), Values::new(1).value(bytes));
+    let mut batch = BatchBuilder::with_capacity(bytes);
+    let value = Values::new(1).value(bytes);
     batch.append(clock::unix_ms(), &RecordFields { value: Some(&value), ..RecordFields::default() });
     seal(batch, Codec::None)
 }

@@ -20,7 +20,8 @@ pub(super) fn fill_and_drain(shared: &Shared) {
     let Shared { plan, ledger, .. } = shared;
     shared.is_filling.store(true, Ordering::Relaxed);
     let is_filled = wait(shared, NOT_FILLED, || ledger.backlog() >= plan.backlog);
-    let (begun, reads) = (now_ns(), ledger.reads());
+    let begun = now_ns();
+    let reads = ledger.reads();
     shared.is_filling.store(false, Ordering::Relaxed);
     let rest = (((1.0 - plan.file.drain_ratio) * plan.backlog as f64) as u64).max(EMPTY.min(plan.backlog / 10));
     let must_drain = plan.file.drain_ratio > 0.0;
@@ -51,10 +52,12 @@ fn wait(shared: &Shared, fault: &str, is_done: impl Fn() -> bool) -> bool {
 
 /// Waits until the groups have all acknowledged records, or have stopped making progress.
 pub(super) fn await_reads(shared: &Shared) {
-    let (mut least, mut progressed) = (u64::MAX, now_ns());
+    let mut least = u64::MAX;
+    let mut progressed = now_ns();
     while let Some(unread) = shared.ledger.differences().errors.remove(LOST) {
         if unread < least {
-            (least, progressed) = (unread, now_ns());
+            least = unread;
+            progressed = now_ns();
         } else if since(progressed) > shared.plan.timeout {
             return;
         }

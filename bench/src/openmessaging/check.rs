@@ -19,7 +19,9 @@ pub(crate) struct Check {
 
 /// Prints a line for each file, and fails unless all of them load.
 pub(crate) fn check(options: &Check) -> Result<(), BenchError> {
-    let (mut all, mut loaded, mut large) = (0, 0, 0);
+    let mut all = 0;
+    let mut loaded = 0;
+    let mut large = 0;
     for given in &options.paths {
         let unlisted = |source| BenchError::Io { address: given.display().to_string(), operation: "list", source };
         for path in files(given).map_err(unlisted)? {

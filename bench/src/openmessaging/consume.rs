@@ -39,7 +39,8 @@ pub(super) async fn join(
         let group = Group { topic: number / file.groups_per_topic, index: number % file.groups_per_topic };
         let mut config = ConsumerConfig::new(bootstrap);
         config.group_id = Some(format!("{}-group-{}", topics[group.topic], group.index));
-        (config.offset_reset, config.allow_auto_create_topics) = (OffsetReset::Earliest, false);
+        config.offset_reset = OffsetReset::Earliest;
+        config.allow_auto_create_topics = false;
         config.prefetch_max_bytes = buffer_bytes(config.prefetch_max_bytes, file.consumers(), file.record_size);
         let consumer = secure(config).connect_with(protocol.into()).await?;
         members.push(Member { consumer, group, index });

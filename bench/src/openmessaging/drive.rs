@@ -36,7 +36,8 @@ type Results = (Measured, Option<DiskUse>);
 
 /// Runs a workload on new topics.
 pub(crate) fn run(options: &OpenMessaging, site: &Site<'_>) -> Result<Results, BenchError> {
-    let (plan, mut topics) = (options.plan()?, Vec::new());
+    let plan = options.plan()?;
+    let mut topics = Vec::new();
     let results = create(options, &plan, site, &mut topics).and_then(|()| measure(options, plan, site, &topics));
     if !options.keep_topic && !topics.is_empty() {
         // The first error ends the deletion, because a stalled broker would cost a timeout for each topic.
@@ -50,7 +51,8 @@ pub(crate) fn run(options: &OpenMessaging, site: &Site<'_>) -> Result<Results, B
 
 /// Creates the topics. `topics` has the created ones even after an error.
 fn create(options: &OpenMessaging, plan: &Plan, site: &Site<'_>, topics: &mut Vec<String>) -> Result<(), BenchError> {
-    let (mut cluster, file) = (Cluster::open(site.bootstrap)?, &plan.file);
+    let mut cluster = Cluster::open(site.bootstrap)?;
+    let file = &plan.file;
     // A client connects to its leaders, to a bootstrap address and to its coordinator.
     let leaders = cluster.brokers()?.min(file.partitions_per_topic as usize);
     let files = ((file.producers() + file.consumers()) * (leaders + 2) + 64) as u64;
@@ -105,7 +107,9 @@ fn observe(shared: &Shared, site: &Site<'_>) -> Option<BrokerUse> {
     let is_done = || now_ns() >= shared.until();
     let watch = |until| progress::watch(tally, until, site.title.unwrap_or_default(), site.title.is_none(), &is_done);
     watch(tally.window.from);
-    let (meter, begun, reads) = (Meter::start(site.pids), now_ns(), ledger.reads());
+    let meter = Meter::start(site.pids);
+    let begun = now_ns();
+    let reads = ledger.reads();
     std::thread::scope(|scope| {
         if plan.backlog > 0 {
             scope.spawn(|| backlog::fill_and_drain(shared));

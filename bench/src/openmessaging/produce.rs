@@ -38,7 +38,8 @@ pub(super) async fn connect(
     topic: &str,
 ) -> Result<Producer, BenchError> {
     let mut config = ProducerConfig::new(bootstrap);
-    (config.codec, config.linger) = (options.codec.into(), options.linger);
+    config.codec = options.codec.into();
+    config.linger = options.linger;
     config.batch_size = options.batch_size as usize;
     config.buffer_memory =
         buffer_bytes(config.buffer_memory, file.producers(), file.record_size).max(config.batch_size);
@@ -107,7 +108,9 @@ impl Sender {
     /// Sends a record if it can. Returns the time until the next attempt, or `None` at the end.
     fn step(&mut self) -> Option<Duration> {
         let Shared { plan, records, ledger, tally, .. } = &*self.shared;
-        let (now, until, file) = (now_ns(), self.shared.until(), &plan.file);
+        let now = now_ns();
+        let until = self.shared.until();
+        let file = &plan.file;
         let number = self.sent * file.producers() as u64 + self.index as u64;
         let due = match plan.pace {
             Pace::Rate(rate) => tally.window.start.saturating_add((number as f64 * 1e9 / rate) as u64),
@@ -145,7 +148,8 @@ impl Sender {
 
     fn settle(&self, answer: Answer) {
         let (stamp, result) = answer;
-        let (shared, now) = (&self.shared, now_ns());
+        let shared = &self.shared;
+        let now = now_ns();
         let file = &shared.plan.file;
         shared.latency(self.index, "ack", stamp.due, now);
         match result.map(|written| shared.ledger.acknowledge(self.index % file.topics, written.partition, stamp)) {

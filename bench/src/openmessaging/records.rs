@@ -53,7 +53,8 @@ impl Records {
 
     /// Returns the stamp of a record, unless its key or its payload differs from the one that was sent.
     pub(super) fn verify(&self, key: Option<&Bytes>, value: &[u8]) -> Option<Stamp> {
-        let (stamp, tail) = (Stamp::read(value)?, value.get(STAMP_BYTES..)?);
+        let stamp = Stamp::read(value)?;
+        let tail = value.get(STAMP_BYTES..)?;
         (tail == self.tail(stamp.number) && key == self.key(stamp.number)).then_some(stamp)
     }
 

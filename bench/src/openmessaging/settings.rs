@@ -18,8 +18,11 @@ pub(super) struct Settings {
 impl Settings {
     /// Parses `text`. It builds no tree, in which nested aliases could multiply.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (mut settings, mut anchors) = (Self::default(), BTreeMap::<usize, String>::new());
-        let (mut key, mut is_open, mut is_closed) = (None::<String>, false, false);
+        let mut settings = Self::default();
+        let mut anchors = BTreeMap::<usize, String>::new();
+        let mut key = None::<String>;
+        let mut is_open = false;
+        let mut is_closed = false;
         for parsed in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
             let (event, place) = parsed.map_err(|error| format!("invalid YAML: {error}"))?;
             let line = place.start.line();
@@ -31,7 +34,8 @@ impl Settings {
                     continue;
                 }
                 Event::MappingEnd => {
-                    (is_open, is_closed) = (false, true);
+                    is_open = false;
+                    is_closed = true;
                     continue;
                 }
                 Event::Scalar(value, _, anchor, _) if is_open => {

@@ -34,7 +34,8 @@ pub(super) struct Shared {
 impl Shared {
     /// Prepares a run, and starts its warm-up.
     pub(super) fn start(plan: Plan) -> Self {
-        let (records, ledger) = (Records::new(&plan.file), Ledger::new(&plan.file));
+        let records = Records::new(&plan.file);
+        let ledger = Ledger::new(&plan.file);
         let window = Window::new(now_ns(), plan.warm_up, plan.backlog_timeout + plan.duration);
         Self {
             plan,
@@ -74,8 +75,10 @@ impl Shared {
     /// would hide the records that it has held back.
     pub(super) fn abandon(&self, producer: usize, sent: u64, now: u64) {
         let Pace::Rate(rate) = self.plan.pace else { return };
-        let (start, file) = (self.tally.window.start, &self.plan.file);
-        let (producers, index) = (file.producers() as u64, producer as u64);
+        let start = self.tally.window.start;
+        let file = &self.plan.file;
+        let producers = file.producers() as u64;
+        let index = producer as u64;
         let end = self.due().saturating_sub(index).div_ceil(producers);
         // There may be billions, so neighbours share a latency.
         let step = end.saturating_sub(sent).div_ceil(1_000).max(1);

@@ -239,7 +239,8 @@ fn due_records_that_were_never_sent_have_a_latency() {
 
 #[test]
 fn files_in_the_encodings_of_windows_load() {
-    let (folder, text) = (folder(), yaml("name: café").replace('\n', "\r\n"));
+    let folder = folder();
+    let text = yaml("name: café").replace('\n', "\r\n");
     let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
     let path = folder.path().join("a.yaml");

@@ -159,11 +159,14 @@ fn next_session(session: Session, error: i16, id: i32) -> Session {
 fn visit_partitions<'a>(body: &'a [u8], mut visit: impl FnMut(Fetched<'a>)) -> Result<(i16, i32), Truncated> {
     let mut reader = Reader(body);
     reader.i32()?;
-    let (error, session) = (reader.i16()?, reader.i32()?);
+    let error = reader.i16()?;
+    let session = reader.i32()?;
     for _ in 0..reader.length()? {
         reader.skip_string()?;
         for _ in 0..reader.length()? {
-            let (partition, error, high_watermark) = (reader.i32()?, reader.i16()?, reader.i64()?);
+            let partition = reader.i32()?;
+            let error = reader.i16()?;
+            let high_watermark = reader.i64()?;
             // Skip the last stable offset and the log start offset.
             reader.take(16)?;
             let aborted = reader.length()?;

@@ -45,7 +45,8 @@ fn setup(out: &mut String, report: &Report) {
 }
 
 fn compare(out: &mut String, comparison: &Comparison) {
-    let (a, b) = (escape(&comparison.a), escape(&comparison.b));
+    let a = escape(&comparison.a);
+    let b = escape(&comparison.b);
     put(out, format_args!("<h2>{b} compared with {a}</h2>\n<p>Medians of {} alternating runs, ", comparison.reps));
     out.push_str(
         "lowest to highest in parentheses. The last column is the range of ratios between consecutive runs.</p>\n",
@@ -125,7 +126,8 @@ fn runs(out: &mut String, runs: &[RunResult]) {
         put(out, format_args!("<td>{:.2}<td>{}", run.client_cpu_s, maybe(run.stolen_s)));
         for (index, (kind, latency)) in run.latencies.iter().enumerate() {
             let before = if index == 0 { String::new() } else { format!("<tr>{}", "<td>".repeat(9)) };
-            let ([p50, _, p99, p999], max) = (latency.percentiles_ms(), latency.max_us as f64 / 1e3);
+            let [p50, _, p99, p999] = latency.percentiles_ms();
+            let max = latency.max_us as f64 / 1e3;
             put(out, format_args!("{before}<td>{kind}<td>{p50}<td>{p99}<td>{p999}<td>{max:.3}"));
         }
         out.push('\n');

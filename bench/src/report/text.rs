@@ -28,8 +28,9 @@ fn describe(out: &mut String, run: &RunResult) {
         line(out, format_args!("  {name}: {}", (figure.value * 100.0).round() / 100.0));
     }
     for (what, latency) in &run.latencies {
-        let ([p50, p90, p99, p999], max, count) =
-            (latency.percentiles_ms(), latency.max_us as f64 / 1e3, latency.count);
+        let [p50, p90, p99, p999] = latency.percentiles_ms();
+        let max = latency.max_us as f64 / 1e3;
+        let count = latency.count;
         line(
             out,
             format_args!("  {what}: p50 {p50} p90 {p90} p99 {p99} p99.9 {p999} max {max:.3} ms, {count} samples"),

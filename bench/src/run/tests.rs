@@ -277,7 +277,8 @@ fn a_missing_permission_is_named() {
 #[test]
 fn a_listener_that_hangs_up_gets_a_hint_or_is_passed_over() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (closing, (_broker, address)) = (listener.local_addr().unwrap().to_string(), fake_broker());
+    let closing = listener.local_addr().unwrap().to_string();
+    let (_broker, address) = fake_broker();
     std::thread::spawn(move || listener.incoming().take(2).for_each(drop));
     let error = run_against(&closing, "produce --rate 1").unwrap_err().to_string();
     assert!(error.contains("--client-config"), "{error}");

@@ -49,7 +49,8 @@ impl Owners {
                 owned.remove(&partition);
             }
         }
-        (self.changes, self.changed_at) = (self.changes + 1, now_ns());
+        self.changes = self.changes + 1;
+        self.changed_at = now_ns();
     }
 }
 
@@ -99,15 +100,18 @@ impl Group {
     /// Starts another member. Must be called inside a tokio runtime.
     pub(super) fn add_member(&mut self, options: &Rebalance, stage: &Stage) -> Result<(), BenchError> {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
-        (config.group_id, config.auto_commit) = (Some(self.id.clone()), false);
-        (config.session_timeout, config.heartbeat_interval) = (options.session_timeout, options.heartbeat);
+        config.group_id = Some(self.id.clone());
+        config.auto_commit = false;
+        config.session_timeout = options.session_timeout;
+        config.heartbeat_interval = options.heartbeat;
         let consumer = secure(config).connect_lazy_with(options.protocol.into())?;
         let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(&*stage.topic, at)).collect();
         consumer.hold(&partitions);
         let member = self.members.back().map_or(0, |(last, ..)| last + 1);
         self.owners().by_member.insert(member, BTreeSet::new());
         consumer.subscribe_with(&[&stage.topic], Arc::new(Listener { member, owners: Arc::clone(&self.owners) }))?;
-        let (polled, owners) = (consumer.clone(), Arc::clone(&self.owners));
+        let polled = consumer.clone();
+        let owners = Arc::clone(&self.owners);
         let task = tokio::spawn(async move {
             loop {
                 if let Err(error) = polled.poll(Duration::from_secs(10)).await {

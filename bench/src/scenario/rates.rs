@@ -31,7 +31,8 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
     let mut consumers = Vec::new();
     for group in &groups {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
-        (config.group_id, config.auto_commit) = (Some(group.clone()), false);
+        config.group_id = Some(group.clone());
+        config.auto_commit = false;
         let consumer = secure(config).connect().await?;
         // The lookup waits until the group's coordinator is ready, which must not count as load.
         consumer.committed(&partitions).await?;
@@ -47,7 +48,8 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
 }
 
 async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<Tally>) -> Result<Outcome, BenchError> {
-    let (mut outcome, mut offsets) = (Outcome::default(), BTreeMap::new());
+    let mut outcome = Outcome::default();
+    let mut offsets = BTreeMap::new();
     for offset in 1i64.. {
         let begun = now_ns();
         if begun >= tally.window.until {
@@ -89,7 +91,8 @@ pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Resul
     for (partition, start) in &starts {
         reader.seek(partition, start.offset)?;
     }
-    let (committed, mut read) = (measured.tally.total().0, 0u64);
+    let committed = measured.tally.total().0;
+    let mut read = 0u64;
     while read < committed {
         match reader.poll(TIMEOUT).await?.len() {
             0 => break,
@@ -109,7 +112,8 @@ async fn transact(
     tally: Arc<Tally>,
 ) -> Result<Outcome, BenchError> {
     let mut outcome = Outcome::default();
-    let (mut values, bytes) = (Values::new(now_ns()), (records.len() * size) as u64);
+    let mut values = Values::new(now_ns());
+    let bytes = (records.len() * size) as u64;
     while now_ns() < tally.window.until {
         let begun = now_ns();
         producer.begin()?;
@@ -139,7 +143,8 @@ async fn measure(stage: &Stage, tally: Arc<Tally>, mut workers: Workers) -> Resu
     sleep_until(tally.window.from).await;
     let meter = Meter::start(&stage.pids);
     sleep_until(tally.window.until).await;
-    let (broker, mut outcome) = (meter.stop(), Outcome::default());
+    let broker = meter.stop();
+    let mut outcome = Outcome::default();
     while let Some(worker) = workers.join_next().await {
         outcome.merge(worker.map_err(|_| BenchError::Worker)??);
     }

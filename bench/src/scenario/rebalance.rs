@@ -34,7 +34,8 @@ pub(super) fn run(
     let mut outcome = Outcome::default();
     let mut groups: Vec<Group> = (0..options.groups).map(|at| Group::new(format!("{}-{at}", stage.topic))).collect();
     let settle = |groups: &[Group], begun| await_settled(groups, stage, begun, options.session_timeout + TIMEOUT);
-    let (meter, start) = (Meter::start(&stage.pids), now_ns());
+    let meter = Meter::start(&stage.pids);
+    let start = now_ns();
     let generator = Generator::watch(start..u64::MAX);
     for group in &mut groups {
         (0..options.members).try_for_each(|_| group.add_member(options, stage))?;
@@ -48,7 +49,8 @@ pub(super) fn run(
         groups.iter_mut().try_for_each(|group| group.add_member(options, stage))?;
         settle(&groups, begun)?.into_iter().for_each(|took| outcome.latency("settled after a join", took));
     }
-    let (broker, tally) = (meter.stop(), tally_of(start, now_ns(), 0, 0));
+    let broker = meter.stop();
+    let tally = tally_of(start, now_ns(), 0, 0);
     generator.judge(&mut outcome);
     if let Some(brokers) = brokers {
         fail_over(options, &groups, brokers, &mut outcome)?;

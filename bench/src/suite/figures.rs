@@ -137,7 +137,8 @@ pub(super) fn of(shape: &'static str, runs: &[RunResult], clusters: usize) -> Ve
             let runs = runs.chunks(clusters).filter_map(|round| round.get(cluster));
             Spread::of(&runs.map(measure.read).collect::<Option<Vec<f64>>>()?)
         };
-        let (a, b) = (spread(0), spread(1));
+        let a = spread(0);
+        let b = spread(1);
         let short = |it: Spread| Spread { median: round(it.median), min: round(it.min), max: round(it.max) };
         a.or(b).map(|_| Figure {
             shape,

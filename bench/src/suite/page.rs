@@ -24,7 +24,9 @@ pub(super) fn render(results: &Results) -> String {
         out.push_str("With fewer than three runs, there is no verdict.</p>\n");
         for verdict in [Verdict::Worse, Verdict::Better] {
             let figures: Vec<&Figure> = results.figures().filter(|figure| figure.verdict == Some(verdict)).collect();
-            let (a, b, word) = (escape(&a.label), escape(&b.label), verdict.word());
+            let a = escape(&a.label);
+            let b = escape(&b.label);
+            let word = verdict.word();
             put(&mut out, format_args!("<h2>Where {b} is {word} than {a} ({})</h2>\n", figures.len()));
             table(&mut out, results, figures);
         }

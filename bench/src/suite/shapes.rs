@@ -170,7 +170,8 @@ impl Shape {
         let Traffic { replicas, line, .. } = self.traffic;
         let line = line.replace("CONNECTIONS", &(SMALL_BATCH_CONNECTIONS / brokers.max(1)).max(1).to_string());
         let flush = |is_flushed| format!(" --topic-config flush.messages={}", if is_flushed { 1 } else { i64::MAX });
-        let (in_sync, flush) = (replicas / 2 + 1, self.is_flushed.map(flush).unwrap_or_default());
+        let in_sync = replicas / 2 + 1;
+        let flush = self.is_flushed.map(flush).unwrap_or_default();
         let client = if self.is_library { "library" } else { "raw" };
         format!(
             "{line} --client {client} --replication-factor {replicas} --topic-config min.insync.replicas={in_sync}{flush}"

@@ -79,7 +79,8 @@ fn a_verdict_needs_separate_ranges_and_different_medians() {
 fn costs_are_per_record_and_per_replica() {
     let run = |cost: u32| {
         let mut broker = Meter::start(&[std::process::id()]).stop().unwrap();
-        (broker.wake_ups, broker.written_mb) = (u64::from(cost) * 2_000, 12.0);
+        broker.wake_ups = u64::from(cost) * 2_000;
+        broker.written_mb = 12.0;
         broker.busiest_thread = Some((LABEL.to_owned(), 0.25));
         let disk = DiskUse { writes_per_s: Some(1.0), writes_per_record: Some(0.5), bytes_per_byte: Some(9.0) };
         let workload = shapes::workload("produce --replication-factor 3").unwrap();
@@ -118,7 +119,8 @@ fn one_cluster_has_figures_without_ratios() {
 
 #[test]
 fn shapes_are_selected_and_skipped_and_a_fault_is_no_result() {
-    let ((first, a), (second, b)) = (fake_broker(), fake_broker());
+    let (first, a) = fake_broker();
+    let (second, b) = fake_broker();
     second.with(|kafka| kafka.produce_error = 56);
     let options = "--shape fetch,replicated-flush --reps 1 --warm-runs 0 --duration 0.01 --warm-up 0 --commit c -q";
     let results = measure(&parse(&format!("{b} {a} {options} --label-a x")).unwrap(), &|_| {}).unwrap();

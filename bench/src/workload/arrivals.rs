@@ -60,10 +60,12 @@ impl<'a> Arrivals<'a> {
 
     /// Counts a record that was read at `now`.
     pub(super) fn add(&mut self, partition: i32, value: &[u8], now: u64) {
-        let (bytes, highest) = (value.len() as u64, self.highest.entry(partition).or_default());
+        let bytes = value.len() as u64;
+        let highest = self.highest.entry(partition).or_default();
         match Stamp::read(value).filter(|stamp| stamp.due < self.tally.window.until) {
             Some(Stamp { due, number }) if Some(number) > *highest => {
-                (*highest, self.active_at) = (Some(number), now);
+                *highest = Some(number);
+                self.active_at = now;
                 self.account.received.fetch_add(1, Ordering::SeqCst);
                 self.tally.add(now, 1, bytes);
                 if self.tally.window.contains(due) {
@@ -85,7 +87,8 @@ mod tests {
 
     #[test]
     fn neither_a_duplicate_nor_a_foreign_record_makes_up_for_a_loss() {
-        let (tally, account) = (Tally::new(Window { start: 0, from: 0, until: 9 }), Account::default());
+        let tally = Tally::new(Window { start: 0, from: 0, until: 9 });
+        let account = Account::default();
         account.acknowledged.store(4, Ordering::SeqCst);
         let mut arrivals = Arrivals::new(&tally, &account);
         for (partition, number) in [(0, 0), (0, 2), (0, 2), (1, 0)] {

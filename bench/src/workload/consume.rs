@@ -37,7 +37,8 @@ fn worker(consume: &Consume, topic: &str, led: &Led, tally: &Tally) -> Result<Ou
     let mut reader = Reader { starts: &starts, verify: consume.verify, next: starts.clone() };
     while now_ns() < tally.window.until {
         let sent = now_ns();
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         fetcher.fetch(|fetched| {
             let read = reader.read(&fetched)?;
             records += read.records;
@@ -134,7 +135,8 @@ mod tests {
     fn reading_restarts_after_the_last_batch() {
         let starts = BTreeMap::from([(0, 0)]);
         let mut reader = Reader { starts: &starts, verify: true, next: starts.clone() };
-        let (first, second) = (batch(0, 3), batch(3, 2));
+        let first = batch(0, 3);
+        let second = batch(3, 2);
         let truncated = [&first[..], &second[..second.len() - 1]].concat();
         assert_eq!(read(&mut reader, &truncated).unwrap(), (3, 3), "an incomplete batch is not counted");
         assert_eq!(read(&mut reader, &second).unwrap(), (2, 0), "the high watermark is reached");

@@ -101,7 +101,8 @@ impl Producer<'_> {
         let gap = (1e9 / rate).max(TICK_NS);
         sleep_precisely();
         let mut outcome = Outcome::default();
-        let (mut tick, mut records_sent) = (0.0, 0u64);
+        let mut tick = 0.0;
+        let mut records_sent = 0u64;
         loop {
             tick += 1.0;
             let due = tally.window.start + (tick * gap) as u64;
@@ -161,7 +162,8 @@ fn read(fetched: &Fetched<'_>, arrivals: &mut Arrivals<'_>) -> Result<Option<Off
         return Err(BenchError::Refused { operation, code: ErrorCode::from_code(fetched.error) });
     }
     let wrong = |message: String| BenchError::Protocol { address: "fetched records".to_owned(), message };
-    let (now, mut next) = (now_ns(), None);
+    let now = now_ns();
+    let mut next = None;
     for batch in Batches::new(Bytes::copy_from_slice(fetched.records)) {
         let batch = batch.map_err(|error| wrong(error.to_string()))?;
         for record in batch.records(BATCH_BYTES_MAX).map_err(|error| wrong(error.to_string()))? {

@@ -72,13 +72,16 @@ async fn produce(
     tally: Arc<Tally>,
     account: Option<Arc<Account>>,
 ) -> Result<Outcome, BenchError> {
-    let (size, is_stamped) = (load.record_size as usize, account.is_some());
-    let (mut values, mut outcome) = (Values::new(1), Outcome::default());
+    let size = load.record_size as usize;
+    let is_stamped = account.is_some();
+    let mut values = Values::new(1);
+    let mut outcome = Outcome::default();
     let empty = ProducerRecord::to(bench_topic.topic.as_str());
     let (sent, deliveries) = mpsc::channel(HANDOVER_MAX);
     let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), account.unwrap_or_default()));
     let partitions: Vec<i32> = bench_topic.leaders.iter().flat_map(|led| &led.partitions).copied().collect();
-    let (start, until) = (tally.window.start, tally.window.until);
+    let start = tally.window.start;
+    let until = tally.window.until;
     let mut number = 0u64;
     loop {
         let due = rate.map_or_else(now_ns, |rate| start + (number as f64 / rate * 1e9) as u64);
@@ -187,7 +190,8 @@ async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: Offse
 /// Reads the topic repeatedly.
 async fn consume(bench_topic: &BenchTopic, tally: &Tally) -> Result<Outcome, BenchError> {
     let (consumer, starts, ends) = consumer(bench_topic, OffsetSpec::Earliest).await?;
-    let (mut outcome, mut next) = (Outcome::default(), starts.clone());
+    let mut outcome = Outcome::default();
+    let mut next = starts.clone();
     // A wait for records continues across empty polls and the end of the run. Otherwise no stall would exceed `POLL`.
     let mut begun = now_ns();
     while begun < tally.window.until && starts != ends {

@@ -25,7 +25,8 @@ const BATCHES: u64 = 4;
 pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
     let load = &produce.load;
     let connections = bench_topic.connections(load.connections, false);
-    let (count, width) = (connections.len() as u64, usize::from(produce.partitions_per_request));
+    let count = connections.len() as u64;
+    let width = usize::from(produce.partitions_per_request);
     // At a rate, a request carries only the records that an application would produce during the linger time.
     let widest = connections.iter().map(|led| led.partitions.len().min(width)).max().unwrap_or(1);
     let lingering = |rate: f64| (rate * load.linger.as_secs_f64() / count as f64 / widest as f64) as u32;
@@ -107,7 +108,8 @@ impl<'a> Requests<'a> {
 
     /// Sends the next request. Its correlation id is the number of requests before it.
     fn send(&mut self, to: &mut Sender) -> Result<(), BenchError> {
-        let (first, count) = (self.sent * self.width, self.partitions.len().max(1));
+        let first = self.sent * self.width;
+        let count = self.partitions.len().max(1);
         let kind = (first / count + first % count) % self.batches.len().max(1);
         let correlation = correlation(self.sent);
         self.sent += 1;
@@ -135,7 +137,8 @@ impl Worker<'_> {
     /// Keeps the allowed number of requests in flight until the end of the run.
     fn unpaced(self) -> Outcome {
         let Self { mut sender, mut answers, mut requests, acks, in_flight, tally } = self;
-        let (mut pending, size) = (VecDeque::new(), requests.size());
+        let mut pending = VecDeque::new();
+        let size = requests.size();
         while now_ns() < tally.window.until && !answers.is_broken {
             pending.push_back(Pending { correlation: correlation(requests.sent), since: Since::Sent(now_ns()) });
             if let Err(error) = requests.send(&mut sender) {
@@ -186,7 +189,8 @@ fn send_paced(
     first: u64,
     window: Window,
 ) -> Outcome {
-    let (mut next, mut outcome) = (first, Outcome::default());
+    let mut next = first;
+    let mut outcome = Outcome::default();
     sleep_precisely();
     while next < window.until {
         sleep_until(next);

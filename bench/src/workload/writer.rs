@@ -64,7 +64,8 @@ impl<'a> Writer<'a> {
     fn batch(&mut self, partition: i32, records: u64, due: Option<u64>) -> Result<Bytes, BenchError> {
         let first = self.numbers.get(&partition).copied().unwrap_or(0);
         self.numbers.insert(partition, first + records);
-        let (size, timestamp) = (self.load.record_size as usize, unix_ms());
+        let size = self.load.record_size as usize;
+        let timestamp = unix_ms();
         let mut batch = BatchBuilder::with_capacity(128 + records as usize * (size + 32));
         for number in first..first + records {
             let key = self.key(partition.unsigned_abs().into());

@@ -58,7 +58,8 @@ pub(super) struct AdminFlags {
 impl AdminFlags {
     /// The flags for the cluster and the login of a Kafka client.
     pub(super) fn of(connect: &ConnectFlags) -> Self {
-        let (bootstrap, timeout) = (Some(connect.client().bootstrap.join(",")), connect.timeout().as_secs());
+        let bootstrap = Some(connect.client().bootstrap.join(","));
+        let timeout = connect.timeout().as_secs();
         Self {
             bootstrap,
             admin: Vec::new(),
@@ -122,7 +123,8 @@ impl AdminFlags {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
             let command = Command { method: method.to_owned(), path, body: body.cloned() };
-            let (timeout, is_patient) = (self.timeout(), self.timeout.is_some());
+            let timeout = self.timeout();
+            let is_patient = self.timeout.is_some();
             let (status, body) =
                 kafka_route::request(bootstrap, self.broker, settings, timeout, self.work, is_patient, &command)?;
             return read(bootstrap, status, body);
@@ -148,7 +150,8 @@ impl AdminFlags {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, u16, Value), CliError> {
-        let (mut failure, settings) = (CliError::new("--admin names no address"), self.security.settings()?);
+        let mut failure = CliError::new("--admin names no address");
+        let settings = self.security.settings()?;
         for url in http::addresses(&self.admin, settings) {
             let interface = HttpClient::new(&url, settings, self.timeout() + self.work)?;
             match interface.request(method, path, body) {
@@ -183,7 +186,8 @@ impl AdminFlags {
         path: &str,
         body: Option<Value>,
     ) -> Result<T, CliError> {
-        let (flags, path) = (self.clone(), path.to_owned());
+        let flags = self.clone();
+        let path = path.to_owned();
         tokio::task::spawn_blocking(move || flags.ask(method, &path, body.as_ref()))
             .await
             .map_err(std::io::Error::other)?

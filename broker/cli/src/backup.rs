@@ -144,7 +144,8 @@ fn create_named(
     name: Option<String>,
     wait: Duration,
 ) -> Result<RestorePoints, CliError> {
-    let (mut waited, mut order) = (Duration::ZERO, PointOrder { since: None, name });
+    let mut waited = Duration::ZERO;
+    let mut order = PointOrder { since: None, name };
     let RestorePoints { now, points: earlier, .. } = post(&json!(order))?;
     // A point that was there before is from a clock that is ahead.
     order.since = Some(earlier.first().map_or(now, |old| now.max(old.taken_at + 1)));

@@ -96,7 +96,8 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
         }
         let dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let reachable = if reached.is_ok() { "yes" } else { "no" }.to_owned();
-        let (leaders, replicas) = (row.leaders.to_string(), row.replicas.to_string());
+        let leaders = row.leaders.to_string();
+        let replicas = row.replicas.to_string();
         cells.push(vec![id.to_string(), dash(row.address), dash(row.rack), reachable, leaders, replicas]);
         if let Err(reason) = reached {
             super::complain(&format!("broker {id} does not answer: {reason}"));

@@ -62,7 +62,8 @@ fn metrics() -> String {
 fn apis() -> String {
     let mut text = String::from("| key | API | versions | advertised |\n| --- | --- | --- | --- |\n");
     for api in APIS {
-        let (key, name) = (api.key as i16, format!("{:?}", api.key));
+        let key = api.key as i16;
+        let name = format!("{:?}", api.key);
         text += &format!("| {key} | {name} | {}-{} | {}-{} |\n", api.min, api.max, api.advertised_min, api.max);
     }
     text

@@ -172,8 +172,11 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let mut rows = vec![["GROUP", "STATE", "TYPE", "LAG", "BEHIND"].map(str::to_owned).to_vec()];
     for group in groups {
         let row = sampled.get(group.group.as_str()).copied().unwrap_or(&Value::Null);
-        let (lag, at_most, seconds) = (row["lag"].as_i64(), row["lag_at_most"] == true, row["lag_seconds"].as_f64());
-        let (at_least, seconds_at_least) = (row["lag_at_least"] == true, row["lag_seconds_at_least"] == true);
+        let lag = row["lag"].as_i64();
+        let at_most = row["lag_at_most"] == true;
+        let seconds = row["lag_seconds"].as_f64();
+        let at_least = row["lag_at_least"] == true;
+        let seconds_at_least = row["lag_seconds_at_least"] == true;
         if connect.json {
             let document = json!({
                 "group": group.group,
@@ -187,7 +190,8 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
             });
             connect.print(&document, String::new)?;
         }
-        let (lag, seconds) = (records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
+        let lag = records(lag, at_most, at_least);
+        let seconds = behind(seconds, at_most, seconds_at_least);
         rows.push(vec![group.group, group.state, group.protocol_type, lag, seconds]);
     }
     if connect.json {
@@ -206,8 +210,8 @@ async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Resul
         }
         super::complain(&text);
     }
-    let (path, is_share) =
-        (format!("groups/{}", segment(&args.group)), described.is_some_and(|group| group.protocol_type == "share"));
+    let path = format!("groups/{}", segment(&args.group));
+    let is_share = described.is_some_and(|group| group.protocol_type == "share");
     let committed = if is_share { starts(admin, &path).await? } else { admin.group_offsets(&args.group).await? };
     let partitions = match &args.topic {
         Some(topic) => partitions_of(admin, topic, &args.partition).await?,

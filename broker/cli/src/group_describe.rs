@@ -52,7 +52,9 @@ impl Row {
             self.committed = measured["offset"].as_i64().filter(|offset| *offset >= 0);
             // The lag of a queue leaves out finished and delayed jobs.
             let next = measured["lag"].as_i64().map_or(next, |lag| end - lag);
-            (self.end, self.next, self.seconds) = (end, Some(next), measured["lag_seconds"].as_f64());
+            self.end = end;
+            self.next = Some(next);
+            self.seconds = measured["lag_seconds"].as_f64();
         }
     }
 }
@@ -77,7 +79,8 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
         }
     }
     let [starts, ends] = bounds(connect, admin, &groups).await?;
-    let (clock, mut is_measured) = (Clock::start(), true);
+    let clock = Clock::start();
+    let mut is_measured = true;
     for group in &groups {
         let mut rows = group.rows(&starts.offsets, &ends.offsets);
         let mut measured = Value::Null;
@@ -203,7 +206,8 @@ fn text(group: &GroupDescription, total: &str, rows: &[Row]) -> Vec<String> {
             age(row.seconds),
         ]
     }));
-    let (members, coordinator) = (group.members.len(), group.coordinator);
+    let members = group.members.len();
+    let coordinator = group.coordinator;
     let head =
         format!("group {}  state {}  members {members}  coordinator {coordinator}  {total}", group.group, group.state);
     [vec![head], table(&cells)].concat()

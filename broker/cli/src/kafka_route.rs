@@ -18,7 +18,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) fn config(bootstrap: &str, timeout: Duration, work: Duration) -> ClientConfig {
     let mut config = ClientConfig::new(bootstrap);
     config.client_id = "millrace-cli".to_owned();
-    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT_TIMEOUT) + work);
+    config.api_timeout = timeout + work;
+    config.request_timeout = timeout.min(ATTEMPT_TIMEOUT) + work;
     config
 }
 

@@ -43,8 +43,10 @@ pub(super) fn config(
     partition: Option<i32>,
 ) -> Result<Secured<StoreConfig>, CliError> {
     let mut config = StoreConfig::new("", topic);
-    (config.client, config.partition) = (connect.client(), partition);
-    (config.client.reconnect_backoff_max, config.client.retry_backoff_max) = (BACKOFF_MAX, BACKOFF_MAX);
+    config.client = connect.client();
+    config.partition = partition;
+    config.client.reconnect_backoff_max = BACKOFF_MAX;
+    config.client.retry_backoff_max = BACKOFF_MAX;
     connect.secure(config)
 }
 

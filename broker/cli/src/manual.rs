@@ -33,15 +33,20 @@ fn commands(parent: &Command) -> impl Iterator<Item = &Command> {
 }
 
 fn page(name: &str, command: &Command) -> String {
-    let (title, version) = (escaped(&name.to_uppercase()), env!("CARGO_PKG_VERSION"));
+    let title = escaped(&name.to_uppercase());
+    let version = env!("CARGO_PKG_VERSION");
     let head = format!(".TH {title} 1 \"\" \"Millrace {version}\"\n.ad l\n.nh\n");
-    let (name, about, usage) = (escaped(name), about(command), usage(command));
+    let name = escaped(name);
+    let about = about(command);
+    let usage = usage(command);
     format!("{head}.SH NAME\n{name} \\- {about}\n.SH SYNOPSIS\n{usage}\n.SH OPTIONS\n{}", options(command, true))
 }
 
 fn subcommands(parent: &Command) -> String {
     let section = |command: &Command| {
-        let (name, about, usage) = (escaped(command.get_name()), about(command), usage(command));
+        let name = escaped(command.get_name());
+        let about = about(command);
+        let usage = usage(command);
         format!(".SS {name}\n{usage}\n.PP\n{about}\n{}", options(command, false))
     };
     let sections: String = commands(parent).map(section).collect();

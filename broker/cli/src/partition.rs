@@ -74,7 +74,8 @@ enum PartitionCommand {
 /// # Errors
 /// The broker refused the request or cannot be reached.
 pub(super) fn run(args: &PartitionArgs) -> CliResult {
-    let (timeout, settings) = (Duration::from_secs(args.timeout), args.security.settings()?);
+    let timeout = Duration::from_secs(args.timeout);
+    let settings = args.security.settings()?;
     let addresses = |flag: &[String]| {
         let addresses = addresses(flag, settings);
         let has_bootstrap = std::env::var_os("MILLRACE_BOOTSTRAP").is_some_and(|it| !it.is_empty());
@@ -104,7 +105,8 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             let command = Command { method: "POST".to_owned(), path, body: Some(body) };
             let routed = bootstrap.as_deref().or(default).map(|at| {
                 // The extra time lets the broker's own limit end the request, so that the client does not repeat it.
-                let (survivor, work) = (voters.first().copied(), timeout);
+                let survivor = voters.first().copied();
+                let work = timeout;
                 let (status, body) = kafka_route::request(at, survivor, settings, timeout, work, false, &command)?;
                 read(at, status, body)
             });

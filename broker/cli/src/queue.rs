@@ -194,7 +194,8 @@ fn describe(queue: &Queue) -> Vec<String> {
 }
 
 fn redrive(flags: &AdminFlags, path: &str, discard: bool, force: bool) -> Result<(), CliError> {
-    let (mut all, mut ends) = (Redriven::default(), None);
+    let mut all = Redriven::default();
+    let mut ends = None;
     loop {
         let step =
             flags.ask::<Redriven>("POST", &format!("{path}/redrive"), Some(&json!(Redrive { ends, discard, force })));

@@ -117,7 +117,8 @@ impl FileArgs {
         let text = text.trim_start_matches('\u{feff}');
         let format = self.format.map_or_else(|| guess(&self.file, text), Ok).map_err(|cause| failed(&cause))?;
         let schema_type = Some(format.name().to_owned());
-        let (schema, references) = (Some(text.to_owned()), Some(self.reference.clone()));
+        let schema = Some(text.to_owned());
+        let references = Some(self.reference.clone());
         Ok(json!(Draft { schema, schema_type, references, ..Draft::default() }))
     }
 }
@@ -212,8 +213,8 @@ fn delete(flags: &AdminFlags, subject: &str, version: Option<u32>, is_permanent:
     }
     let numbers = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted.clone()]);
     let list = numbers.iter().map(Value::to_string).collect::<Vec<_>>().join(", ");
-    let (how, noun) =
-        (if is_permanent { " permanently" } else { "" }, if numbers.len() == 1 { "version" } else { "versions" });
+    let how = if is_permanent { " permanently" } else { "" };
+    let noun = if numbers.len() == 1 { "version" } else { "versions" };
     let document = json!({"subject": subject, "versions": numbers, "permanent": is_permanent});
     print(flags.json, &document, || format!("Deleted {noun} {list} of {subject}{how}."))
 }

@@ -61,9 +61,11 @@ pub(super) fn complete(message: String) -> String {
     let Some(line) = LINE.get().filter(|_| message.contains('`')) else { return message };
     let mut program = (line.program)();
     program.build();
-    let (mut own, mut matches) = (&program, &line.matches);
+    let mut own = &program;
+    let mut matches = &line.matches;
     while let Some((name, inner)) = matches.subcommand() {
-        (own, matches) = (own.find_subcommand(name).unwrap_or(own), inner);
+        own = own.find_subcommand(name).unwrap_or(own);
+        matches = inner;
     }
     let given: Vec<_> =
         own.get_arguments().filter_map(|arg| Some((arg, values(matches, arg.get_id().as_str())?))).collect();
@@ -92,7 +94,8 @@ fn is_only_named(program: &Command, words: &[String]) -> bool {
 
 /// Returns those of the `given` flags that the command `words` takes in the same sense, and lacks.
 fn flags_for(program: &Command, words: &[String], given: &[(&Arg, Vec<&str>)]) -> Vec<String> {
-    let (mut target, mut names) = (program, words.iter());
+    let mut target = program;
+    let mut names = words.iter();
     while let Some(inner) = names.next().and_then(|name| target.find_subcommand(name)) {
         target = inner;
     }

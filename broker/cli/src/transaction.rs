@@ -75,7 +75,8 @@ fn describe(flags: &AdminFlags, id: &str) -> Result<(), CliError> {
 }
 
 fn text(one: &Transaction) -> Vec<String> {
-    let (open, timeout) = (age(one.age_seconds), age(Some(f64::from(one.timeout_ms) / 1_000.0)));
+    let open = age(one.age_seconds);
+    let timeout = age(Some(f64::from(one.timeout_ms) / 1_000.0));
     let head = format!(
         "transaction {}  state {}  age {open}  timeout {timeout}  producer {}",
         one.transactional_id, one.state, one.producer_id

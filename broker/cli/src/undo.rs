@@ -99,8 +99,8 @@ pub(super) async fn restore_topic(
         replication_factor: args.replication_factor,
         dry_run: args.dry_run,
     };
-    let (flags, path) =
-        (AdminFlags::of(connect).waiting_longer(SEARCH_TIME), format!("topics/{}/restore", segment(&args.topic)));
+    let flags = AdminFlags::of(connect).waiting_longer(SEARCH_TIME);
+    let path = format!("topics/{}/restore", segment(&args.topic));
     let restore: TopicRestore = flags.send("POST", &path, Some(json!(order))).await?;
     if !args.dry_run {
         await_topic(admin, &restore, pin!(sleep(Duration::from_secs(args.wait)))).await?;
@@ -213,13 +213,15 @@ async fn confirm(
 
 pub(super) async fn delete_topics(connect: &ConnectFlags, admin: &Admin, topics: &[String]) -> Result<(), CliError> {
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let (mut outlooks, mut until) = (BTreeMap::new(), Box::pin(sleep(OUTLOOK_TIMEOUT)));
+    let mut outlooks = BTreeMap::new();
+    let mut until = Box::pin(sleep(OUTLOOK_TIMEOUT));
     for name in topics {
         outlooks
             .extend(outlook(admin, name, Loss::Topic, None, until.as_mut()).await.map(|found| (name.clone(), found)));
     }
     let outcomes = explain(admin, Kind::Topic, admin.delete_topics(&names).await?).await;
-    let (mut failures, mut until) = (Failures::default(), Box::pin(sleep(OUTLOOK_TIMEOUT)));
+    let mut failures = Failures::default();
+    let mut until = Box::pin(sleep(OUTLOOK_TIMEOUT));
     for (name, outcome) in outcomes {
         if failures.keep(outcome).is_none() {
             continue;
@@ -243,12 +245,14 @@ pub(super) async fn configure_topic(
         ConfigChange::Set(key, value) => ends_tiering(key, Some(value)),
         other => matches!(other, ConfigChange::Delete(key) if ends_tiering(key, None)),
     });
-    let (loss, timer) = (Loss::RemoteRecords, || Box::pin(sleep(OUTLOOK_TIMEOUT)));
+    let loss = Loss::RemoteRecords;
+    let timer = || Box::pin(sleep(OUTLOOK_TIMEOUT));
     let earlier = if is_ending { outlook(admin, name, loss, None, timer().as_mut()).await } else { None };
     let outcomes = admin.alter_configs(&[(Resource::Topic(name.to_owned()), changes)], false).await?;
     let outcomes = outcomes.into_iter().map(|(_, outcome)| (name.to_owned(), outcome)).collect();
     explain(admin, Kind::Topic, outcomes).await.into_iter().try_for_each(|(_, outcome)| outcome)?;
-    let (mut result, mut lines) = (json!({"name": name, "result": "altered"}), vec![format!("altered {name}")]);
+    let mut result = json!({"name": name, "result": "altered"});
+    let mut lines = vec![format!("altered {name}")];
     if let Some(undo) = confirm(admin, name, loss, earlier, timer().as_mut()).await {
         lines.push(format!("  {}", undo.message));
         result["undo"] = json!(undo);

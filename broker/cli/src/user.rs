@@ -128,9 +128,11 @@ async fn set(
         Some(ScramCredential { iterations: args.iterations.unwrap_or(base.iterations), ..base })
     };
     let credentials: Vec<ScramCredential> = ScramCredential::BOTH.into_iter().filter_map(credential).collect();
-    let (name, password) = (&args.name, args.password.obtain(&args.name)?);
+    let name = &args.name;
+    let password = args.password.obtain(&args.name)?;
     admin.set_password(name, &password, &credentials).await.map_err(|error| CliError::about(name, &error))?;
-    let (mut document, mut text) = (json!({"name": name, "result": done}), vec![format!("{done} {name}")]);
+    let mut document = json!({"name": name, "result": done});
+    let mut text = vec![format!("{done} {name}")];
     if args.password.generate {
         document["password"] = password.expose().as_str().into();
         text.push(format!("password: {}", password.expose()));

@@ -20,7 +20,8 @@ use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module. Even a plan makes the broker connect to an address that the user chooses.
 pub(crate) fn routes() -> Vec<Route> {
-    let (alter, describe) = (RouteAccess::Cluster(Operation::Alter), RouteAccess::Cluster(Operation::Describe));
+    let alter = RouteAccess::Cluster(Operation::Alter);
+    let describe = RouteAccess::Cluster(Operation::Describe);
     let routes = [
         Route::new(plan_link, alter),
         Route::new(start, alter),
@@ -68,7 +69,8 @@ async fn catch_up(caller: Caller, wanted: Body<CheckRequest>) -> Result<Json<Ado
     responses((status = 200, body = AdoptionReadiness), (status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/adoption")]
 async fn end(caller: Caller, options: Query<EndOptions>) -> Result<HttpResponse, ApiError> {
-    let (report, outcome) = (options.report, adoption::end(caller.user, options.into_inner()).await?);
+    let report = options.report;
+    let outcome = adoption::end(caller.user, options.into_inner()).await?;
     Ok(if report { HttpResponse::Ok().json(outcome) } else { HttpResponse::NoContent().finish() })
 }
 

@@ -32,7 +32,8 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
     let Some(mut commands) = state.shared.clients.commands.take() else { return };
     let app = App::new().app_data(state.clone()).configure(routes);
     let Ok(service) = app.into_factory().new_service(AppConfig::default()).await else { return };
-    let (state, service) = (&state, &service);
+    let state = &state;
+    let service = &service;
     let all = poll_fn(|context| commands.poll_recv(context)).for_each_concurrent(
         None,
         |(command, reply): (ClientCommand, oneshot::Sender<Bytes>)| async move {

@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn an_unknown_figure_of_a_queue_has_no_series() {
-        let (queue, mut out) = ("jobs".to_owned(), String::new());
+        let queue = "jobs".to_owned();
+        let mut out = String::new();
         let sample = QueueSample { id: queue, oldest_due_seconds: Some(3_600.5), ..QueueSample::default() };
         queues(&[sample], &mut Text { out: &mut out, metrics: names::all() });
         assert!(out.contains(r#"millrace_queue_oldest_due_seconds{queue="jobs"} 3600.5"#), "{out}");
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_pool_names_its_largest_owner() {
-        let (pool, mut out) = (millrace_pools::Pool::new(millrace_pools::Kind::Keys, 100), String::new());
+        let pool = millrace_pools::Pool::new(millrace_pools::Kind::Keys, 100);
+        let mut out = String::new();
         let _held = pool.account(&millrace_pools::Owner::User("User:\"a".into())).charge(7);
         let state = PoolState { kind: pool.kind(), usage: pool.usage(), is_alarming: false };
         pools(&[state], &mut Text { out: &mut out, metrics: names::all() });

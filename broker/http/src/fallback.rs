@@ -10,7 +10,8 @@ use super::route::Rules;
 
 /// Answers 404 for an unknown path, or 405 if the path exists but does not support the request's method.
 pub(super) async fn not_served(request: HttpRequest) -> HttpResponse {
-    let (method, path) = (request.method(), request.path());
+    let method = request.method();
+    let path = request.path();
     let allowed = request.app_data::<Data<Rules>>().map(|rules| rules.methods(path)).unwrap_or_default();
     if allowed.is_empty() {
         let has_list = request.app_data::<Data<Rules>>().and_then(|rules| rules.need("GET", "/openapi.json")).is_some();

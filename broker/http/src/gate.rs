@@ -129,7 +129,8 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     };
     match login::identify(&caller, site, connection, request, need).await {
         Ok(principal) => {
-            (caller.user.requester.principal, caller.user.is_admitted) = (principal, true);
+            caller.user.requester.principal = principal;
+            caller.user.is_admitted = true;
             connection.is_known.set(true);
         }
         Err(_) if need == RouteAccess::Nothing => {}
@@ -163,7 +164,8 @@ fn need_of(request: &HttpRequest) -> Result<Option<RouteAccess>, ApiError> {
 
 /// Checks the permission of an identified caller, and stores the caller in the request.
 fn permit(request: &HttpRequest, mut caller: Caller, need: RouteAccess) -> Result<bool, ApiError> {
-    let (shared, path) = (&caller.state.shared, request.match_info().as_str());
+    let shared = &caller.state.shared;
+    let path = request.match_info().as_str();
     if shared.lacks_acls() && !caller.may_do_everything() {
         if need != RouteAccess::Nothing {
             return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));

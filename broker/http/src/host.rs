@@ -79,7 +79,8 @@ impl Host for RealHost {
 
     fn request<'a>(&'a self, request_context: RequestContext<'a>, frame: Bytes) -> Reply<'a, Bytes> {
         Box::pin(async move {
-            let (RequestContext { to, timeout, .. }, requester) = (request_context, &requester(request_context));
+            let RequestContext { to, timeout, .. } = request_context;
+            let requester = &requester(request_context);
             if to == self.shared.node.settings.broker_id {
                 return self.client.call(requester, frame, timeout).await.map_err(of_local);
             }
@@ -151,7 +152,8 @@ impl Host for RealHost {
     }
 
     fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)> {
-        let (report, me) = (self.shared.peers.report(), self.shared.me().key);
+        let report = self.shared.peers.report();
+        let me = self.shared.me().key;
         let others = report.sessions.iter().map(|(id, status)| (*id, status.session.map(|it| it.key.directory)));
         others.chain([(me.broker, Some(me.directory))]).collect()
     }
@@ -179,7 +181,8 @@ impl RealHost {
     pub(crate) async fn serve_calls(self: Arc<Self>, broker: Caller) {
         let Some(mut calls) = self.shared.peers.calls.take_incoming() else { return };
         while let Some(incoming) = calls.recv().await {
-            let (host, broker) = (Arc::clone(&self), broker.clone());
+            let host = Arc::clone(&self);
+            let broker = broker.clone();
             actix_rt::spawn(async move {
                 host.shared.peers.calls.serve(incoming, async |call| host.answer(&broker, call).await).await;
             });
@@ -192,7 +195,8 @@ impl RealHost {
             _ if self.shared.lacks_acls() => Err(CallRefusal::Busy),
             None => self.client.answer(&message::Requester { principal, host }, body).await,
             Some(kind) => {
-                let (requester, request) = (Requester { principal, host }, format!("question {kind}"));
+                let requester = Requester { principal, host };
+                let request = format!("question {kind}");
                 let caller = Caller { requester, request, ..broker.clone() };
                 caller.answer(&kind, self.shared.relays_everything(), body).await
             }

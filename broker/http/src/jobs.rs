@@ -90,7 +90,8 @@ pub(crate) fn routes() -> Vec<Route> {
 
 fn time(name: &str, text: Option<&str>, range_ms: &RangeInclusive<i64>) -> Result<Option<Duration>, ApiError> {
     let Some(text) = text else { return Ok(None) };
-    let (from, to) = (range_ms.start(), range_ms.end() / 1_000);
+    let from = range_ms.start();
+    let to = range_ms.end() / 1_000;
     let wrong = || ApiError::bad(&format!("{name}: write a time with a unit, such as 10s, from {from}ms to {to}s"));
     duration(text, range_ms).map(Some).ok_or_else(wrong)
 }
@@ -106,7 +107,8 @@ async fn take_jobs(
     body: Body<WantedJobs>,
 ) -> Result<HttpResponse, ApiError> {
     let wait = time("wait", body.wait.as_deref(), &(0..=MAX_WAIT_MS))?.unwrap_or(WAIT);
-    let (ttl, max) = (time("ttl", body.ttl.as_deref(), &LEASE_RANGE_MS)?, body.max.unwrap_or(1));
+    let ttl = time("ttl", body.ttl.as_deref(), &LEASE_RANGE_MS)?;
+    let max = body.max.unwrap_or(1);
     if !(1..=JOBS_MAX).contains(&max) {
         return Err(ApiError::bad(&format!("max: {max} is no number from 1 to {JOBS_MAX}")));
     }

@@ -89,7 +89,8 @@ async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, Ap
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/brokers/{id}/drain")]
 async fn undrain(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
-    let (broker, image) = (BrokerId(*id), caller.node.directory.image());
+    let broker = BrokerId(*id);
+    let image = caller.node.directory.image();
     if image.broker(broker).is_none() {
         return Err(ApiError::missing(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {broker}")));
     }

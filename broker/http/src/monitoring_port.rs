@@ -27,7 +27,8 @@ pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
 
 /// Whether an ACL on the cluster names the anonymous user. Rules for everybody mean those who have logged in.
 fn is_named(caller: &Caller) -> bool {
-    let (image, anonymous) = (caller.node.directory.image(), caller.requester.principal.as_str());
+    let image = caller.node.directory.image();
+    let anonymous = caller.requester.principal.as_str();
     let names = |acl: &Acl| acl.resource_type == ResourceType::Cluster && acl.principal == anonymous;
     image.authorizer().is_enabled() && image.security().acls().iter().any(names)
 }

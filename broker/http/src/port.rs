@@ -35,7 +35,8 @@ impl Ports {
     /// # Errors
     /// When an address cannot be bound, or the certificate cannot be used.
     pub fn bind(config: &Config) -> Result<Self, StartError> {
-        let (site, tls) = (SitePolicy::new(config, &host_name()), admin_tls(config)?);
+        let site = SitePolicy::new(config, &host_name());
+        let tls = admin_tls(config)?;
         tls.iter().for_each(ServerTls::follow);
         let bind = |address, setting| Port::bind(address, setting, site.clone(), tls.clone());
         let admin = config.admin.map(|address| bind(address, "--admin, `admin.listener`")).transpose()?;

@@ -72,7 +72,8 @@ impl Route {
             _ => "GET",
         };
         let describe = Box::new(|| {
-            let (mut operation, mut schemas) = (H::operation(), Vec::new());
+            let mut operation = H::operation();
+            let mut schemas = Vec::new();
             operation.tags = Some(H::tags().into_iter().map(str::to_owned).collect());
             H::schemas(&mut schemas);
             Description { operation, schemas }
@@ -109,7 +110,8 @@ impl Rules {
 
 /// Whether a path matches a template such as `/api/v1/topics/{name}`. `{key}` matches the whole rest.
 pub(crate) fn matches(template: &str, path: &str) -> bool {
-    let (mut template, mut path) = (template.split('/'), path.split('/'));
+    let mut template = template.split('/');
+    let mut path = path.split('/');
     loop {
         match (template.next(), path.next()) {
             (None, None) | (Some("{key}"), Some(_)) => return true,

@@ -96,7 +96,9 @@ pub(super) fn configure(config: &mut ServiceConfig) {
 
 /// Configures `routes`, behind the checks of [`gate`] and [`parameters`].
 pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
-    let (mut rules, mut handlers, mut declarations) = (Vec::new(), Vec::new(), Declarations::default());
+    let mut rules = Vec::new();
+    let mut handlers = Vec::new();
+    let mut declarations = Declarations::default();
     for route in routes {
         declarations.add(&route.rule, route.describe);
         rules.push(route.rule);

@@ -104,7 +104,8 @@ async fn begin(
         console_sessions::end(&caller, previous).await;
     }
     let token = console_sessions::begin(&caller, &image, &user).await;
-    (caller.user.requester.principal, caller.user.is_admitted) = (Principal::user(&user), true);
+    caller.user.requester.principal = Principal::user(&user);
+    caller.user.is_admitted = true;
     caller.audit(Decision::LoggedIn { mechanism: "HTTP" });
     let cookie = cookie::set(&caller.state, token.expose());
     let session = session(&caller, &SessionOptions::default(), Some(token.expose()));
@@ -131,10 +132,12 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
     let on_cluster = |operation| caller.may(operation, ResourceType::Cluster, CLUSTER);
     let image = caller.node.directory.image();
     let authorizer = image.authorizer();
-    let (principal, host) = (&caller.requester.principal, &caller.requester.host);
+    let principal = &caller.requester.principal;
+    let host = &caller.requester.host;
     let of_cluster = [Create, Alter, Describe, DescribeConfigs, AlterConfigs];
     let of_topic = [Read, Write, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
-    let (topic, group) = (options.topic.as_deref(), options.group.as_deref());
+    let topic = options.topic.as_deref();
+    let group = options.group.as_deref();
     Session {
         principal: principal.to_string(),
         groups: principal.groups().map(str::to_owned).collect(),

@@ -43,7 +43,8 @@ impl SitePolicy {
     }
 
     pub(super) fn new(config: &Config, host_name: &str) -> Self {
-        let (broker, protocol) = (&config.broker, config.admin_protocol);
+        let broker = &config.broker;
+        let protocol = config.admin_protocol;
         let demands_login = demands_login(broker, ADMIN_LISTENER_NAME, protocol);
         let mut names: Vec<String> = broker.get(ADMIN_HOST_NAMES).iter().map(|host| name(host).to_owned()).collect();
         let hosts = if demands_login || broker.get(ADMIN_OPEN) { Hosts::Addresses } else { Hosts::Loopback };
@@ -98,7 +99,8 @@ mod tests {
 
     #[test]
     fn only_own_hosts_are_accepted() {
-        let (open, secured) = (site(SecurityProtocol::Plaintext), site(SecurityProtocol::SaslSsl));
+        let open = site(SecurityProtocol::Plaintext);
+        let secured = site(SecurityProtocol::SaslSsl);
         for own in ["127.0.0.1:9644", "127.1.2.3", "LocalHost:80", "localhost.:80", "[::1]:9644", "Console.example:1"] {
             assert!(open.is_own_host(own) && secured.is_own_host(own), "{own}");
         }
@@ -112,7 +114,8 @@ mod tests {
 
     #[test]
     fn an_origin_must_have_the_same_host_and_port_and_be_secure() {
-        let (proxied, direct) = (site(SecurityProtocol::SaslPlaintext), site(SecurityProtocol::SaslSsl));
+        let proxied = site(SecurityProtocol::SaslPlaintext);
+        let direct = site(SecurityProtocol::SaslSsl);
         for (origin, host) in [("https://a:9644", "A:9644"), ("https://a", "a:443"), ("https://[::1]:1", "[::1]:1")] {
             assert!(proxied.is_own_origin(origin, host) && direct.is_own_origin(origin, host), "{origin}");
         }

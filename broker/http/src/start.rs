@@ -42,7 +42,8 @@ pub fn start(
     shared: &Arc<ServerState>,
     recorder: PrometheusHandle,
 ) -> Result<Servers, StartError> {
-    let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
+    let client = LocalClient::new(Arc::clone(shared));
+    let others = RemoteClient::new(Arc::clone(shared));
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
     let affordable = shared.node.settings.memory(Share::Searches) / SHARE_PER_CONNECTION;
     let connections = CONNECTIONS_MAX.min(affordable).min(shared.clients.descriptors.http / sharing);
@@ -58,7 +59,8 @@ pub fn start(
     };
     let host = Arc::new(RealHost { shared: Arc::clone(shared), client, others, keys: config.keys.clone(), pools });
     let broker = background::create(host.clone(), Arc::clone(&shared.node), options);
-    let (logins, has_login) = (Logins::new(), config.has_http_login());
+    let logins = Logins::new();
+    let has_login = config.has_http_login();
     let state = Data::new(State { shared: Arc::clone(shared), broker: broker.clone(), recorder, logins, has_login });
     let mut servers = Vec::new();
     if let Some(port) = &ports.admin {
@@ -73,7 +75,8 @@ pub fn start(
         servers.push(port.serve(connections, Some(Arc::clone(shared)), routes)?);
     }
     if let Some(port) = &ports.monitoring {
-        let (state, is_closed) = (state.clone(), ports.is_closed);
+        let state = state.clone();
+        let is_closed = ports.is_closed;
         let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
         servers.push(port.serve(monitoring, Some(Arc::clone(shared)), routes)?);
     }

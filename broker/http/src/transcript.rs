@@ -20,7 +20,8 @@ pub(crate) async fn record(
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse, Error> {
     let Some(mut file) = file_for(&request) else { return Ok(next.call(request).await?.map_into_boxed_body()) };
-    let (method, path) = (request.method().to_string(), request.path().to_owned());
+    let method = request.method().to_string();
+    let path = request.path().to_owned();
     let (request, response) = next.call(request).await?.map_into_boxed_body().into_parts();
     let (head, body) = response.into_parts();
     let body = to_bytes(body).await.unwrap_or_default();

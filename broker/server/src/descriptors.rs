@@ -37,7 +37,8 @@ impl DescriptorBudget {
     }
 
     fn of(limit: u64) -> Self {
-        let (reserve, files) = ((limit / 4).min(RESERVE_MAX), (limit / 8).min(FILES_MAX));
+        let reserve = (limit / 4).min(RESERVE_MAX);
+        let files = (limit / 8).min(FILES_MAX);
         let waiting = (limit / 32).min(WAITING_MAX);
         let common = limit - reserve - waiting;
         Self { clients: count(common - files), http: count(reserve / 2), waiting: count(waiting), common }

@@ -46,7 +46,9 @@ mod tests {
 
     /// Each sample is a number of flushes and their total milliseconds.
     fn millis_after(samples: &[(u64, u64)]) -> Option<u128> {
-        let (watch, mut stats, mut now) = (FlushWatch::default(), StatsSnapshot::default(), Instant::ZERO);
+        let watch = FlushWatch::default();
+        let mut stats = StatsSnapshot::default();
+        let mut now = Instant::ZERO;
         for &(flushes, ms) in samples {
             stats.groups += flushes;
             stats.flush_micros += 1_000 * ms;
@@ -58,7 +60,9 @@ mod tests {
 
     #[test]
     fn only_repeated_and_recent_slow_flushes_count() {
-        let (slow, fast, idle) = ((3, 4_500), (1_000, 5_000), (0, 0));
+        let slow = (3, 4_500);
+        let fast = (1_000, 5_000);
+        let idle = (0, 0);
         assert_eq!(millis_after(&[(1, 20_000), idle, idle]), Some(0));
         assert_eq!(millis_after(&[fast, slow, slow]), Some(5));
         assert_eq!(millis_after(&[fast, slow, idle, (1, 8_000), slow, idle]), Some(1_500));

@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_the_address_with_the_most_checks() {
         let workers = LoginWorkers::new(1, 3);
-        let (flood, other) = (address("10.0.0.1"), address("10.0.0.2"));
+        let flood = address("10.0.0.1");
+        let other = address("10.0.0.2");
         let running = workers.enqueue(flood).try_recv().unwrap();
         let mut waiting = [flood, flood, flood, flood, other, other].map(|client| workers.enqueue(client));
         let refused = waiting.each_mut().map(|one| matches!(one.try_recv(), Err(TryRecvError::Closed)));

@@ -44,7 +44,8 @@ impl PoolWatch {
     pub(crate) fn read(&self, pools: &Pools, now: Instant) -> Vec<PoolState> {
         let mut pasts = self.0.lock();
         let state = |pool: &Pool| {
-            let (kind, usage) = (pool.kind(), pool.usage());
+            let kind = pool.kind();
+            let usage = pool.usage();
             let past = pasts.entry(kind).or_default();
             let state = PoolState { is_alarming: past.note(kind.when_full(), &usage, now), kind, usage };
             // Many responses have no field for a message. The pool `disk` logs its refusals itself, with the topic.
@@ -134,7 +135,8 @@ mod tests {
     #[test]
     fn refusals_alarm_at_once_waits_when_they_last_and_evictions_never() {
         let alarms = |when_full| {
-            let (mut past, idle) = (Past::default(), Pool::new(Kind::Keys, 100).usage());
+            let mut past = Past::default();
+            let idle = Pool::new(Kind::Keys, 100).usage();
             let samples = [(0, 0, false), (1, 1, false), (10, 1, false), (11, 1, false), (20, 1, true), (50, 1, true)];
             samples.map(|(second, refusals, is_full)| {
                 let usage = Usage { refusals, is_full, ..idle.clone() };

@@ -216,7 +216,8 @@ pub(crate) fn start(
 fn watch_arbiters(watchdog: &Watchdog, clock: Clock, session_timeout: Duration, after_check: impl Fn()) {
     let mut watch = Watch::new(watchdog, clock.instant(), session_timeout);
     let mut stalls = Stalls::new(clock.now(), CHECK_INTERVAL);
-    let (mut silent, mut hung) = (ConditionStart::default(), ConditionStart::default());
+    let mut silent = ConditionStart::default();
+    let mut hung = ConditionStart::default();
     let mut waited = false;
     while watchdog.wait() {
         let now = clock.instant();
@@ -315,7 +316,9 @@ mod tests {
         let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let (ready, begun) = std::sync::mpsc::channel();
         let threads = [0, 1].map(|arbiter| {
-            let (watchdog, stop, ready) = (Arc::clone(&watchdog), Arc::clone(&stop), ready.clone());
+            let watchdog = Arc::clone(&watchdog);
+            let stop = Arc::clone(&stop);
+            let ready = ready.clone();
             std::thread::spawn(move || {
                 watchdog.begin(arbiter);
                 watchdog.beat(arbiter);
@@ -328,7 +331,8 @@ mod tests {
         (0..2).for_each(|_| begun.recv().expect("it begins"));
         // Arbiter 1 may not have parked yet, so check until it is reported as hung, and at least 100 times.
         let timeout = std::time::Instant::now();
-        let (mut silent, mut round) = (Vec::new(), 0);
+        let mut silent = Vec::new();
+        let mut round = 0;
         while (silent != [1] || round < 100) && timeout.elapsed() < Duration::from_secs(60) {
             round += 1;
             silent = watch.check(&watchdog, at(round * 100));

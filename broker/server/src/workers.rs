@@ -81,7 +81,8 @@ impl Workers {
         job: impl FnOnce() -> T + Send + 'static,
         done: impl FnOnce(T) + 'static,
     ) -> Job {
-        let (turns, slots) = (self.turns_of(owner), Arc::clone(&self.slots));
+        let turns = self.turns_of(owner);
+        let slots = Arc::clone(&self.slots);
         Job(actix_rt::spawn(async move {
             let Ok(turn) = turns.acquire_owned().await else { return };
             let Ok(slot) = slots.acquire_owned().await else { return };

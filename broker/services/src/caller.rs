@@ -122,7 +122,8 @@ impl Caller {
 
     /// Whether the ACLs allow the caller an operation. A refusal is not recorded, so lists can be filtered with this.
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        let (image, Requester { principal, host }) = (self.node.directory.image(), &self.requester);
+        let image = self.node.directory.image();
+        let Requester { principal, host } = &self.requester;
         self.is_admitted && image.authorizer().allows(image.security(), principal, host, operation, kind, name)
     }
 

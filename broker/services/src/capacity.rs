@@ -151,7 +151,8 @@ fn too_many(full: &Full) -> ServiceError {
 /// An answer of any size passes while the pool is nearly empty, where it leaves the reserve. So does the only answer of
 /// an administrator.
 fn grow_to(charge: &mut Charge, bytes: usize) -> Result<(), Full> {
-    let (account, own) = (charge.account(), charge.amount());
+    let account = charge.account();
+    let own = charge.amount();
     let is_alone = account.pool().used().saturating_sub(own) <= account.pool().size() / 32;
     if bytes <= own || is_alone || (account.held() == own && account.owner().is_privileged()) {
         charge.set(bytes);
@@ -162,7 +163,8 @@ fn grow_to(charge: &mut Charge, bytes: usize) -> Result<(), Full> {
 
 /// Takes `wanted` bytes. An owner that holds little gets fewer if the pool is nearly full, and reads in smaller steps.
 fn grant(account: &Account, wanted: usize) -> Option<Charge> {
-    let (room, held) = (account.room(), account.held());
+    let room = account.room();
+    let held = account.held();
     if room >= wanted {
         account.take(wanted).ok()
     } else if room / 2 >= held.max(LEAST_BYTES) {
@@ -284,9 +286,11 @@ impl Capacity {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         // The pool's queue has room, since each job holds a permit.
-        let (idle, host) = (Arc::clone(&self.idle).acquire_owned().await, Arc::clone(&self.host));
+        let idle = Arc::clone(&self.idle).acquire_owned().await;
+        let host = Arc::clone(&self.host);
         let job = move || {
-            let (_idle, began) = (idle, host.instant());
+            let _idle = idle;
+            let began = host.instant();
             (job(), host.instant().since(began))
         };
         let (result, time) = self.host.work(Pool::Records, job).await?;

@@ -85,7 +85,8 @@ pub fn of_broker(caller: &Caller, broker: Option<i32>) -> Reply<'_, Vec<ConfigVa
 /// Changes settings while the brokers run.
 pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_levels }: ClusterChange) -> Reply<'_, ()> {
     Box::pin(async move {
-        let (id, name) = (registered(caller, broker)?, broker.map(|id| id.to_string()).unwrap_or_default());
+        let id = registered(caller, broker)?;
+        let name = broker.map(|id| id.to_string()).unwrap_or_default();
         let keys = configs.keys().chain(log_levels.keys()).map(String::as_str).collect::<Vec<_>>().join(", ");
         // Kafka's request deletes an unknown key without a word, which would hide a typing error.
         if let Some((key, _)) = configs.iter().find(|(key, value)| value.is_none() && broker_key(key).is_none()) {

@@ -26,7 +26,8 @@ pub(crate) fn concerns(directory: &Directory) -> Vec<Concern> {
 }
 
 fn topics(directory: &Directory, is_full: fn(&PartitionView) -> bool) -> impl Iterator<Item = String> {
-    let (image, mut full) = (directory.image(), directory.partitions_where(is_full));
+    let image = directory.image();
+    let mut full = directory.partitions_where(is_full);
     full.dedup_by_key(|view| view.partition.topic);
     let name = move |view: Arc<PartitionView>| Some(image.topic_by_id(view.partition.topic)?.name.to_string());
     full.into_iter().filter_map(name).take(MAX_CONCERNS)

@@ -140,7 +140,8 @@ pub(crate) fn position<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Stri
 /// Removes the white space between the tokens of valid JSON. Otherwise the partition of a key would depend on its
 /// indentation.
 pub(crate) fn compact(json: &str) -> Vec<u8> {
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let is_kept = |byte: &u8| {
         is_in_string ^= *byte == b'"' && !is_escaped;
         is_escaped = *byte == b'\\' && !is_escaped;

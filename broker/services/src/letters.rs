@@ -36,7 +36,8 @@ impl OwnedRecord {
         let part = |bytes: Option<&[u8]>| bytes.map(|bytes| memory.slice_ref(bytes));
         let headers = record.headers().into_iter().flatten().flatten();
         let headers = headers.filter_map(|(name, value)| Some((part(name)?, part(value)))).collect();
-        let (offset, timestamp) = (header.offset_of(record), header.timestamp_of(record));
+        let offset = header.offset_of(record);
+        let timestamp = header.timestamp_of(record);
         Self { offset, timestamp, key: part(record.key), value: part(record.value), headers }
     }
 
@@ -106,7 +107,8 @@ pub(crate) async fn fetch(
         Some(Err(failure)) => return Err(failed(topic, partition, failure)),
         None => Bytes::new(),
     };
-    let (mut records, mut next) = (Vec::new(), offset);
+    let mut records = Vec::new();
+    let mut next = offset;
     while let Some(header) = BatchHeader::parse(&rest).ok().filter(|header| header.size() <= rest.len()) {
         let batch = rest.split_to(header.size());
         let unreadable = |why: &dyn std::fmt::Display| {

@@ -34,7 +34,8 @@ pub struct PartitionMove {
 pub fn move_partition(caller: Caller, name: String, number: i32, wanted: PartitionMove) -> Reply<'static, ()> {
     Box::pin(async move {
         caller.require_on_cluster(Operation::Alter)?;
-        let (directory, image) = (&caller.node.directory, caller.node.directory.image());
+        let directory = &caller.node.directory;
+        let image = caller.node.directory.image();
         let found = image
             .topic(&name)
             .and_then(|topic| Some((TopicPartition::new(topic.id, number), topic.assignment(number)?)));

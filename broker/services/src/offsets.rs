@@ -16,7 +16,8 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 /// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left
 /// out.
 pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64) -> Offsets {
-    let (directory, brokers) = (&caller.node.directory, &CallerClient::new(caller));
+    let directory = &caller.node.directory;
+    let brokers = &CallerClient::new(caller);
     let image = directory.image();
     let leaders = &|name: &str, partition| {
         let topic = image.topic(name)?;
@@ -24,7 +25,8 @@ pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64
         Some(Leader { broker, epoch: -1, topic_id: topic.public_id().0 })
     };
     let places = wanted.iter().flat_map(|(name, numbers)| numbers.iter().map(move |number| (name.as_str(), *number)));
-    let (places, mut offsets) = (Vec::from_iter(places), Offsets::new());
+    let places = Vec::from_iter(places);
+    let mut offsets = Offsets::new();
     let answers = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }
         .list_offsets(&places, timestamp, false)
         .await;

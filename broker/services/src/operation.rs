@@ -225,7 +225,8 @@ mod tests {
 
     #[test]
     fn a_request_becomes_its_aim() {
-        let (broker, new) = (BrokerId(2), BrokerId(4));
+        let broker = BrokerId(2);
+        let new = BrokerId(4);
         let cases = [
             (json!({"kind": "drain", "broker": 2}), OperationKind::Drain { broker }),
             (

@@ -21,7 +21,8 @@ pub(crate) fn max_bytes(caller: &Caller) -> usize {
 
 /// Unpacks the batches that were fetched at `from`. The last one may be incomplete.
 pub(crate) fn page(mut batches: Bytes, from: Position, end: Offset) -> Result<Page, RecordError> {
-    let (mut page, mut bytes) = (Page { records: Vec::new(), next: from, end }, 0);
+    let mut page = Page { records: Vec::new(), next: from, end };
+    let mut bytes = 0;
     while let Some(header) = BatchHeader::parse(&batches).ok().filter(|header| header.size() <= batches.len()) {
         for record in RecordIter::new(&batches)? {
             let millrace_protocol::Record { offset, key, value, .. } = record?;

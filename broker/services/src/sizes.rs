@@ -34,14 +34,16 @@ pub struct TopicSize {
 /// Asks all brokers for the sizes of their replicas.
 pub fn sizes(caller: &Caller) -> LocalBoxFuture<'_, Sizes> {
     Box::pin(async move {
-        let (image, request) = (caller.node.directory.image(), &DescribeLogDirsRequest::default().with_topics(None));
+        let image = caller.node.directory.image();
+        let request = &DescribeLogDirsRequest::default().with_topics(None);
         let ask = async |broker| {
             let response = caller.ask(broker, request, 4).await?;
             let codes = response.results.iter().map(|result| result.error_code);
             codes.chain([response.error_code]).try_for_each(|code| ServiceError::check(code, None))?;
             Ok::<_, ServiceError>(response.results)
         };
-        let (mut topics, mut missing) = (BTreeMap::<String, BTreeMap<i32, i64>>::new(), Vec::new());
+        let mut topics = BTreeMap::<String, BTreeMap<i32, i64>>::new();
+        let mut missing = Vec::new();
         for (id, answer) in image.brokers().keys().zip(join_all(image.brokers().keys().copied().map(ask)).await) {
             missing.extend(
                 answer.as_ref().err().map(|error| Missing { broker: Some(id.0), reason: error.message().into() }),

@@ -131,7 +131,8 @@ pub fn cluster_status(caller: Caller) -> LocalBoxFuture<'static, ClusterStatus> 
         let directory = &caller.node.directory;
         let stats = gather_stats(&caller).await;
         let image = directory.image();
-        let (membership, acceptors) = (image.membership(), image.acceptors());
+        let membership = image.membership();
+        let acceptors = image.acceptors();
         let outdated = if image.has_upgrade_to_finalize() { outdated_brokers(&image) } else { Vec::new() };
         let counts = counts(&image, directory);
         // Also list the peers that this broker is connected to or is dialing. A broker from the cluster file is dialed
@@ -207,8 +208,10 @@ fn counts(image: &Image, directory: &Directory) -> BTreeMap<BrokerId, Counts> {
 }
 
 fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> BrokerStatus {
-    let (directory, membership) = (&caller.node.directory, image.membership());
-    let (registered, admission) = (image.broker(id), membership.admitted.get(&id));
+    let directory = &caller.node.directory;
+    let membership = image.membership();
+    let registered = image.broker(id);
+    let admission = membership.admitted.get(&id);
     let endpoint = registered.and_then(|one| one.endpoint(&caller.options.internal_listener));
     // The console shows this address in a browser on the container's host.
     let is_published = caller.node.settings.advertises_localhost() && image.brokers().len() == 1;

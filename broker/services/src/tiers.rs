@@ -120,14 +120,17 @@ pub(crate) fn shown(caller: &Caller, cause: String) -> String {
 }
 
 fn own(caller: &Caller, name: &str) -> Option<Answer> {
-    let (node, now) = (&caller.node, caller.host.instant());
-    let (image, me) = (node.directory.image(), node.settings.broker_id);
+    let node = &caller.node;
+    let now = caller.host.instant();
+    let image = node.directory.image();
+    let me = node.settings.broker_id;
     let topic = image.topic(name).filter(|topic| topic.partitions_on(me).next().is_some())?;
     let settings = topic.settings.tier.as_ref()?;
     let shown = |cause| shown(caller, cause);
     let led = topic.partitions_on(me).filter_map(|at| {
         let view = node.directory.partition(&at)?;
-        let (uploads, tiered) = (Uploads::of(&view, now)?, view.log.tiered().offset_in(settings.folder));
+        let uploads = Uploads::of(&view, now)?;
+        let tiered = view.log.tiered().offset_in(settings.folder);
         let tiers = PartitionTiers {
             local_start_offset: view.log.local_start(),
             tiered_offset: (tiered > view.log.log_start()).then_some(tiered),

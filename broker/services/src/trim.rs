@@ -58,7 +58,8 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
             let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
             let response = caller.ask(leader, &request, 2).await?;
             for one in response.topics.into_iter().flat_map(|topic| topic.partitions) {
-                let (partition, code) = (one.partition_index, ErrorCode::from_code(one.error_code));
+                let partition = one.partition_index;
+                let code = ErrorCode::from_code(one.error_code);
                 let why = match (code, &refusal) {
                     (_, Some(refusal)) if refusal.code == code => refusal.message.trim_end_matches('.'),
                     (ErrorCode::PolicyViolation, None) if has_jobs => {
@@ -108,15 +109,15 @@ async fn plan(
         Ok(_) => Err("`before` takes end, an offset such as 1000, or a past time such as -2h or 2026-01-31"),
         Err(reason) => return Err(ServiceError::bad(&format!("`before` takes end, an offset, or a time: {reason}"))),
     };
-    let (target, wanted) =
-        (target.map_err(|why| ServiceError::bad(&why))?, Partitions::from([(name.to_owned(), numbers.clone())]));
+    let target = target.map_err(|why| ServiceError::bad(&why))?;
+    let wanted = Partitions::from([(name.to_owned(), numbers.clone())]);
     // The ends come first. Records that arrive after the search by time must stay.
     let ends = offsets(caller, &wanted, LATEST).await;
     let found = if let Target::Time(time) = target { offsets(caller, &wanted, time).await } else { ends.clone() };
     let mut plan: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
     for number in numbers {
-        let (key, leader) =
-            ((name.to_owned(), number), caller.node.directory.leader(&TopicPartition::new(topic.id, number)));
+        let key = (name.to_owned(), number);
+        let leader = caller.node.directory.leader(&TopicPartition::new(topic.id, number));
         let offset: Option<Offset> = match (target, ends.get(&key).zip(found.get(&key))) {
             (Target::Offset(offset), Some((end, _))) if offset > *end => {
                 let text = format!("{name}-{number} ends at offset {end}, so nothing was deleted");

@@ -62,7 +62,8 @@ pub fn undrain(caller: &Caller, broker: BrokerId) -> Reply<'_, ()> {
 }
 
 async fn ask(caller: &Caller, broker: BrokerId) -> Result<(), ServiceError> {
-    let (directory, body) = (&caller.node.directory, to_json(&broker.0));
+    let directory = &caller.node.directory;
+    let body = to_json(&broker.0);
     let error = match caller.question_within(broker, KIND, body.clone(), TIMEOUT).await {
         Err(error) if matches!(error.status(), StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT) => error,
         result => return result.map(drop),

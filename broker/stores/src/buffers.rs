@@ -29,7 +29,8 @@ impl BufferPool {
     pub(crate) fn take(self: &Arc<Self>, len: usize) -> Option<Buffer> {
         // The cache of remote reads counts lengths, so a buffer must not be much larger than its body.
         let size = len.next_multiple_of(len.next_power_of_two().div_ceil(32));
-        let (mut spare, mut freed) = (self.0.lock(), 0);
+        let mut spare = self.0.lock();
+        let mut freed = 0;
         let used = spare.iter().rposition(|bytes| bytes.len() == size).map(|at| spare.remove(at));
         while used.is_none() && freed < size && !spare.is_empty() {
             freed += spare.remove(0).len();

@@ -80,7 +80,8 @@ impl Scratch<'_> {
 
     /// The names and sizes of all pages.
     fn list(&self, folder: &str, after: Option<&str>) -> Result<Vec<(String, u64)>, String> {
-        let (mut all, mut after) = (Vec::new(), after.map(|name| self.path(name)));
+        let mut all = Vec::new();
+        let mut after = after.map(|name| self.path(name));
         loop {
             let page = self.store.call(&Request::List { folder: self.path(folder), after: after.clone() });
             let Response::Page { objects, has_more } = page.map_err(|error| error.cause)? else {

@@ -98,7 +98,8 @@ fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environm
             _ => Err(OpenError::Credentials("HDFS takes only static credentials".to_owned())),
         };
     }
-    let (is_s3, account) = (url.scheme() == "s3", Account::new(&url, options, web, environment)?);
+    let is_s3 = url.scheme() == "s3";
+    let account = Account::new(&url, options, web, environment)?;
     let profile = options.profile.clone().or_else(|| environment("AWS_PROFILE").filter(|_| is_s3));
     match &options.credentials {
         Credentials::Static(None) => Err(OpenError::Credentials(

@@ -42,7 +42,9 @@ impl RetryingStore {
 
     /// All four calls are safe to repeat (rule B2).
     fn repeat(&self, request: &Request) -> Outcome {
-        let (began, mut backoff, mut paused) = (Instant::now(), Backoff::default(), Duration::ZERO);
+        let began = Instant::now();
+        let mut backoff = Backoff::default();
+        let mut paused = Duration::ZERO;
         loop {
             let outcome = self.store.call(request);
             if !outcome.as_ref().is_err_and(|error| error.failure == Failure::Unavailable) {
@@ -50,8 +52,8 @@ impl RetryingStore {
                 return outcome;
             }
             let is_known = self.has_answered.load(Ordering::Relaxed) || outcome.as_ref().is_err_and(has_status);
-            let (retry_timeout, pause) =
-                (if is_known { self.retry_timeout } else { self.retry_timeout.min(FIRST_TIMEOUT) }, backoff.pause());
+            let retry_timeout = if is_known { self.retry_timeout } else { self.retry_timeout.min(FIRST_TIMEOUT) };
+            let pause = backoff.pause();
             paused += pause;
             if paused > retry_timeout || began.elapsed() > retry_timeout.saturating_mul(4) {
                 return outcome;
@@ -103,7 +105,8 @@ impl RateLimiter {
     pub(crate) fn pass(&self, bytes: usize) {
         progress::moved();
         let Some(rate) = self.bytes_per_second.filter(|_| bytes > 0) else { return };
-        let (now, mut free_at) = (Instant::now(), self.free_at.lock());
+        let now = Instant::now();
+        let mut free_at = self.free_at.lock();
         let turn = now.max(*free_at);
         *free_at = turn + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
         drop(free_at);

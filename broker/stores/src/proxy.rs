@@ -89,7 +89,8 @@ fn matches(entry: &str, host: &str, port: Option<u16>) -> bool {
         IpAddr::V6(ip) => Some((ip.to_bits(), 128)),
     };
     let is_inside = |(network, length): (&str, &str)| {
-        let ((network, width), (address, own_width)) = (bits(network)?, bits(host)?);
+        let (network, width) = bits(network)?;
+        let (address, own_width) = bits(host)?;
         let free = width.checked_sub(length.parse().ok()?)?;
         Some(width == own_width && (network ^ address).checked_shr(free).unwrap_or(0) == 0)
     };

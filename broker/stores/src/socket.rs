@@ -53,8 +53,10 @@ impl Connector for Dialer {
 
     fn connect(&self, details: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<Self::Out>, Error> {
         self.protection.admit(&details.addrs)?;
-        let (mut stream, uri) = (self.dial(&details.addrs).map_err(stalled)?, details.uri);
-        let (host, mut forward) = (uri.host().unwrap_or_default(), None);
+        let mut stream = self.dial(&details.addrs).map_err(stalled)?;
+        let uri = details.uri;
+        let host = uri.host().unwrap_or_default();
+        let mut forward = None;
         match self.proxies.of(uri) {
             Some(proxy) if uri.scheme_str() == Some("https") => {
                 tunnel(&mut stream, &format!("{host}:{}", uri.port_u16().unwrap_or(443)), &proxy.header)?;
@@ -100,7 +102,8 @@ fn tunnel(stream: &mut TcpStream, target: &str, header: &str) -> Result<(), Erro
     stream
         .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{header}\r\n").as_bytes())
         .map_err(stalled)?;
-    let (mut head, mut byte) = (Vec::new(), [0]);
+    let mut head = Vec::new();
+    let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
         stream.read_exact(&mut byte).map_err(stalled)?;
         head.extend(byte);

@@ -58,8 +58,9 @@ impl StoreHttpClient {
         environment: Environment<'_>,
     ) -> Result<Self, OpenError> {
         let proxies = Arc::new(Proxies::new(options.proxy.as_ref().map(|url| url.expose().as_str()), environment)?);
-        let (timeout, upload, download) =
-            (options.timeout, RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
+        let timeout = options.timeout;
+        let upload = RateLimiter::new(options.upload_rate);
+        let download = RateLimiter::new(options.download_rate);
         let secure = match &options.truststore {
             Some(path) => OnceLock::from(secure_agent(&Tls::new().ca_file(path), &proxies, timeout)?),
             None => OnceLock::new(),
@@ -97,7 +98,8 @@ impl StoreHttpClient {
     pub(crate) fn send(&self, request: Request<Vec<Bytes>>) -> Result<Response<Bytes>, StoreError> {
         let (mut head, parts) = request.into_parts();
         let agent = if head.uri.scheme_str() == Some("https") { self.secure()? } else { &self.plain };
-        let (spare, has_proxy) = (self.spare(), self.proxies.of(&head.uri).is_some());
+        let spare = self.spare();
+        let has_proxy = self.proxies.of(&head.uri).is_some();
         progress::expect(self.timeout);
         let response = if matches!(head.method, Method::PUT | Method::POST) {
             head.headers.insert(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>().into());

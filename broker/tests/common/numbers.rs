@@ -81,7 +81,8 @@ pub fn produce_with(bootstrap: &str, security: &Security, progress: &Arc<Progres
     config.client.request_timeout = Duration::from_secs(2);
     config.client.retry_backoff = Duration::from_millis(10);
     config.client.retry_backoff_max = Duration::from_millis(50);
-    let (config, progress) = (security.secure(config), Arc::clone(progress));
+    let config = security.secure(config);
+    let progress = Arc::clone(progress);
     std::thread::spawn(move || {
         let sent = runtime().block_on(async {
             let producer = config.connect().await.expect("a valid configuration");

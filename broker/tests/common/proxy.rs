@@ -19,7 +19,8 @@ impl Proxy {
         let address = listener.local_addr().expect("an address").to_string();
         let links = Arc::<Mutex<Vec<TcpStream>>>::default();
         let target = Arc::<Mutex<Option<String>>>::default();
-        let (kept, to) = (Arc::clone(&links), Arc::clone(&target));
+        let kept = Arc::clone(&links);
+        let to = Arc::clone(&target);
         std::thread::spawn(move || {
             for from in listener.incoming().map_while(Result::ok) {
                 let to = to.lock().expect("no panic").clone().map(TcpStream::connect);

@@ -37,7 +37,8 @@ impl Site {
 
     /// Starts a lone broker. Its cluster id is `name` up to the first dot.
     pub fn start(&self, name: &str, more: &[&str]) -> Broker {
-        let (id, store) = (format!("cluster.id={}", name.split('.').next().expect("a part")), self.store());
+        let id = format!("cluster.id={}", name.split('.').next().expect("a part"));
+        let store = self.store();
         let own = [&id, &store, "remote.backup.interval.ms=50", "offsets.topic.num.partitions=1"];
         Broker::start(&self.path(name), &[&own, more].concat())
     }

@@ -21,14 +21,17 @@ pub struct Writer {
 }
 
 fn retry_quickly(config: &mut ClientConfig) {
-    (config.reconnect_backoff, config.retry_backoff) = (Duration::from_millis(10), Duration::from_millis(10));
-    (config.reconnect_backoff_max, config.retry_backoff_max) = (Duration::from_millis(50), Duration::from_millis(50));
+    config.reconnect_backoff = Duration::from_millis(10);
+    config.retry_backoff = Duration::from_millis(10);
+    config.reconnect_backoff_max = Duration::from_millis(50);
+    config.retry_backoff_max = Duration::from_millis(50);
 }
 
 impl Writer {
     /// Connects a producer. With `force_v1` it uses the transaction protocol from before KIP-890.
     pub async fn connect(bootstrap: &str, name: &'static str, force_v1: bool) -> Self {
-        let (mut config, mut transactions) = (ProducerConfig::new(bootstrap), TransactionConfig::new(name));
+        let mut config = ProducerConfig::new(bootstrap);
+        let mut transactions = TransactionConfig::new(name);
         retry_quickly(&mut config.client);
         transactions.force_v1 = force_v1;
         let producer = TransactionalProducer::connect(config, transactions).await.expect("initialized");
@@ -69,9 +72,11 @@ impl Writer {
     pub async fn check(&self, bootstrap: &str) {
         let mut config = ConsumerConfig::new(bootstrap);
         retry_quickly(&mut config.client);
-        (config.isolation, config.offset_reset) = (Isolation::ReadCommitted, OffsetReset::Earliest);
+        config.isolation = Isolation::ReadCommitted;
+        config.offset_reset = OffsetReset::Earliest;
         let mut of_group = config.clone();
-        (of_group.group_id, of_group.auto_commit) = (Some(self.name.to_owned()), false);
+        of_group.group_id = Some(self.name.to_owned());
+        of_group.auto_commit = false;
         let partitions: Vec<_> = (0..PARTITIONS).map(|partition| TopicPartition::new(TOPIC, partition)).collect();
         let member = Consumer::connect(of_group).await.expect("a valid configuration");
         let offsets = member.committed(&partitions).await.expect("stable offsets");

@@ -20,7 +20,8 @@ pub fn initial_users(folder: &Path, users: &[(&str, &str)]) -> String {
 }
 
 fn credential(name: &str, password: &str, mechanism: ScramMechanism) -> UserCredential {
-    let (salt, iterations) = (format!("salt of {name}").into_bytes(), ScramMechanism::MIN_ITERATIONS);
+    let salt = format!("salt of {name}").into_bytes();
+    let iterations = ScramMechanism::MIN_ITERATIONS;
     let salted = salted_password(mechanism, password.as_bytes(), &salt, iterations);
     let credential = derive_credential(mechanism, salted.expose(), salt, iterations);
     UserCredential { name: name.to_owned(), mechanism, credential }

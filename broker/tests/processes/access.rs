@@ -61,7 +61,9 @@ struct Row {
 fn rows(existing: &Subjects, missing: &Subjects) -> Vec<Row> {
     let mut rows = Vec::new();
     for api in APIS {
-        let (key, known, before) = (api.key, api.key.valid_versions(), rows.len());
+        let key = api.key;
+        let known = api.key.valid_versions();
+        let before = rows.len();
         for version in BTreeSet::from([api.min.max(known.min), api.max.min(known.max)]) {
             let probes = |subjects| requests::all(version, subjects).into_iter().filter(|one| one.key == key as i16);
             for (Probe { label, request, .. }, other) in probes(existing).zip(probes(missing)) {
@@ -89,7 +91,8 @@ fn encode(row: &Row) -> Vec<u8> {
     let mut body = BytesMut::new();
     let encoded = row.request.encode(&mut body, row.version - i16::from(by_id));
     encoded.unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
-    let (mut body, name) = (body.to_vec(), row.subjects.topic.as_bytes());
+    let mut body = body.to_vec();
+    let name = row.subjects.topic.as_bytes();
     if let Some(at) = body.windows(name.len()).position(|bytes| by_id && bytes == name) {
         body.splice(at - 1..at + name.len(), row.subjects.id.into_bytes());
     }
@@ -203,7 +206,8 @@ fn every_key_answers_users_with_few_rights_as_kafka_does() {
     let answers = parse(lines.iter().map(String::as_str));
 
     let read = |name| std::fs::read_to_string(Path::new(TABLES).join(name)).expect("a table");
-    let (table, differences) = (read("kafka.txt"), read("differences.txt"));
+    let table = read("kafka.txt");
+    let differences = read("differences.txt");
     let mut expected = parse(table.lines());
     for (request, ours) in parse(differences.lines()) {
         let kafkas = expected.insert(request, ours);

@@ -98,7 +98,8 @@ fn a_change_by_any_broker_is_known_to_all_at_once() {
     let cluster = cluster(&[]);
     let ask = |id: usize, method, path: &str, body| cluster.broker(id).json(method, &format!("/api/v1/{path}"), body);
     for id in 1..=3 {
-        let (next, last) = (id % 3 + 1, (id + 1) % 3 + 1);
+        let next = id % 3 + 1;
+        let last = (id + 1) % 3 + 1;
         assert_eq!(ask(id, "POST", "topics", r#"{"name": "new", "partitions": 2}"#).0, 201);
         assert_eq!(ask(next, "GET", "topics/new", "").1["partitions"], 2);
         assert_eq!(ask(next, "PATCH", "topics/new", r#"{"configs": {"retention.ms": "60000"}}"#).0, 200);
@@ -117,10 +118,12 @@ fn groups_of_a_paused_broker_are_reported_as_unknown() {
     let cluster = cluster(&["peer.session.timeout.ms=5000"]);
     let halted = cluster.leader("t", 0, None);
     let asked = halted % 3 + 1;
-    let (its, other) = (group_on(&cluster, halted), group_on(&cluster, asked));
+    let its = group_on(&cluster, halted);
+    let other = group_on(&cluster, asked);
     read_two(&cluster, &its, 0);
     read_two(&cluster, &other, 0);
-    let (its, other) = (format!("groups/{its}"), format!("groups/{other}"));
+    let its = format!("groups/{its}");
+    let other = format!("groups/{other}");
     until("all is known", || (get(&cluster, asked, &other).1["total_lag"] == 3).then_some(()));
 
     cluster.broker(halted).pause();
@@ -173,7 +176,8 @@ impl Background {
 
     /// Reads standard error up to a line that contains `part`.
     fn says(&self, part: &str) {
-        let (mut said, end) = (String::new(), Instant::now() + DEADLINE);
+        let mut said = String::new();
+        let end = Instant::now() + DEADLINE;
         while !said.contains(part) {
             let line = self.1.recv_timeout(end.saturating_duration_since(Instant::now()));
             said += &(line.unwrap_or_else(|error| panic!("{part} is not in {said}: {error}")) + "\n");
@@ -316,7 +320,9 @@ fn partitions_elect_and_members_join_groups_without_a_majority_of_acceptors() {
         let status = get(&cluster, 1, "cluster/status").1;
         Some(ids(&status["acceptors"])).filter(|acceptors| acceptors.len() == 3 && status["finalized"] == true)
     });
-    let (first, second, third) = (acceptors[0], acceptors[1], acceptors[2]);
+    let first = acceptors[0];
+    let second = acceptors[1];
+    let third = acceptors[2];
     let other = (1..=4).find(|id| !acceptors.contains(id)).expect("one is no acceptor");
     let brokers = [first, third, other].map(|id| BrokerId(i32::try_from(id).expect("small"))).to_vec();
     let topic = CreatableTopic::default()
@@ -349,7 +355,8 @@ fn partitions_elect_and_members_join_groups_without_a_majority_of_acceptors() {
 fn a_third_broker_names_the_pair_that_is_cut() {
     // Broker 1 dials broker 2 through `proxy`. To cut the link, the test later points `proxy` at `dead_end`, a proxy
     // without a target that closes every connection.
-    let (proxy, dead_end) = (Proxy::new(), Proxy::new());
+    let proxy = Proxy::new();
+    let dead_end = Proxy::new();
     let topic = SharedTopic { name: "t", partitions: PARTITIONS, configs: &[] };
     let cluster = Cluster::start_by(3, &[topic], &[], |from, to, address| {
         if (from, to) != (1, 2) {

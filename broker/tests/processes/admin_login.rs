@@ -52,7 +52,8 @@ impl Http {
 
     /// Sends a request. A path without a leading slash is below `/api/v1/`.
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Answer {
-        let (body, base) = (body.to_string(), if path.starts_with('/') { "" } else { "/api/v1/" });
+        let body = body.to_string();
+        let base = if path.starts_with('/') { "" } else { "/api/v1/" };
         let host = if self.headers.contains("Host:") { String::new() } else { format!("Host: {}\r\n", self.address) };
         let kind = if self.headers.contains("Content-Type:") { "" } else { "Content-Type: application/json\r\n" };
         let request = format!(
@@ -147,7 +148,8 @@ fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
     let folder = tempdir().expect("a directory");
     let broker = start(&folder, "sasl_plaintext", &[]);
     let outsider = Http::to(&broker);
-    let (root, alice) = (root(&outsider), outsider.basic("alice", "alice-secret"));
+    let root = root(&outsider);
+    let alice = outsider.basic("alice", "alice-secret");
     let mut client = broker.connect();
     assert_eq!(client.create_topic("hidden", 1, &[]), 0);
     commit(&mut client, "hidden", "hidden", 0, 0);
@@ -180,7 +182,8 @@ fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
             (_, path) if path.starts_with("/registry") => (401, 404),
             _ => (401, 403),
         };
-        let (existing, missing) = (send(&alice, "hidden"), send(&alice, "absent"));
+        let existing = send(&alice, "hidden");
+        let missing = send(&alice, "absent");
         assert_eq!((send(&outsider, "hidden").status, existing.status), expected, "{method} {template}: {existing:?}");
         if !open.contains(&template) && template != "/openapi.json" {
             assert_eq!(existing.body.to_string().replace("hidden", "absent"), missing.body.to_string());
@@ -213,7 +216,8 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     let topics = ["mine", "other"].map(|name| SharedTopic { name, partitions: 2, configs: &[] });
     let cluster = Cluster::start(2, &topics, &settings.iter().map(String::as_str).collect::<Vec<_>>());
     let outsider = Http::to(cluster.broker(1));
-    let (root, alice) = (root(&outsider), outsider.basic("alice", "alice-secret"));
+    let root = root(&outsider);
+    let alice = outsider.basic("alice", "alice-secret");
     until("a record", || (1..=2).find_map(|id| cluster.broker(id).connect().produce("other", 0, &["x"]).ok()));
     // The hashes of these names put a visible and a hidden group into each partition of `__consumer_offsets`.
     for (group, topic) in [("a", "mine"), ("a", "other"), ("b", "mine"), ("c", "mine"), ("d", "mine")] {
@@ -258,7 +262,8 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
 fn samples_leave_out_what_the_acls_hide(root: &Http, alice: &Http) {
     let rows = |client: &Http| client.get("groups").body["groups"].clone();
     until("a sample with the record", || (rows(root)[0]["lag"] == 1 && rows(root)[1]["lag"] == 0).then_some(()));
-    let (a, b) = (&rows(alice)[0], &rows(alice)[1]);
+    let a = &rows(alice)[0];
+    let b = &rows(alice)[1];
     assert_eq!((&a["lag"], &a["topics"], &a["trend"]), (&json!(0), &json!(["mine"]), &json!([])), "{a}");
     assert_ne!(b["trend"], json!([]), "{b}");
     let has_points = |client: &Http, group: &str| {
@@ -286,7 +291,8 @@ fn a_broker_on_a_new_disk_allows_nothing_before_it_has_the_acls() {
     std::fs::remove_dir_all(cluster.directory(3)).expect("removed");
     [1, 2].into_iter().for_each(|id| cluster.broker(id).pause());
     cluster.restart(3);
-    let (http, mut client) = (Http::to(cluster.broker(3)), cluster.broker(3).connect());
+    let http = Http::to(cluster.broker(3));
+    let mut client = cluster.broker(3).connect();
     client.send(&DescribeLogDirsRequest::default(), 4);
     assert_eq!(["acls", "topics", "/health/live"].map(|path| http.get(path).status), [503, 503, 200]);
     [1, 2].into_iter().for_each(|id| cluster.broker(id).resume());
@@ -302,7 +308,8 @@ pub(crate) fn coordinator(cluster: &Cluster, group: &str) -> crate::common::Clie
 
 #[test]
 fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
-    let (folder, ca) = (tempdir().expect("a directory"), Ca::new("ca"));
+    let folder = tempdir().expect("a directory");
+    let ca = Ca::new("ca");
     let keystore = format!("ssl.keystore.location={}", ca.server().write(&folder.path().join("broker.pem")).display());
     let broker = start(&folder, "SASL_SSL", &[&keystore, "admin.host.names=console.example"]);
     let origin = format!("https://{}", broker.admin);
@@ -310,7 +317,8 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
     assert_eq!(Http::to(&broker).get("/").body["error"], "HTTPS_REQUIRED");
     let outsider = Http { tls: Some(ca.client_config(None)), ..Http::to(&broker) };
     let root = root(&outsider);
-    let (wrong, unknown) = (outsider.basic("root", "no-secret").get("topics"), outsider.basic("x", "y").get("topics"));
+    let wrong = outsider.basic("root", "no-secret").get("topics");
+    let unknown = outsider.basic("x", "y").get("topics");
     assert_eq!((wrong.status, &wrong.body), (401, &unknown.body));
     assert!(wrong.head.contains("www-authenticate: Basic") && wrong.head.contains("cache-control: no-store"));
     assert!(!outsider.with("Sec-Fetch-Mode", "navigate").get("topics").head.contains("Basic"));
@@ -318,7 +326,8 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
     assert_eq!((by_name("console.example"), by_name("evil.example")), (200, 403));
 
     let (browser, token) = outsider.log_in("root", "root-secret");
-    let (own, other_token) = (browser.with("Origin", &origin), outsider.log_in("root", "root-secret").1);
+    let own = browser.with("Origin", &origin);
+    let other_token = outsider.log_in("root", "root-secret").1;
     let create = |client: &Http| client.send("POST", "topics", &json!({"name": "t"})).status;
     let with_token = browser.with("X-CSRF-Token", &token);
     let foreign = [with_token.with("Origin", "https://evil.example"), root.with("Origin", "null")];
@@ -329,10 +338,12 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
     assert_eq!((console.send("DELETE", "session", &Value::Null).status, browser.get("topics").status), (204, 401));
 
     let statuses = |clients: &[&Http]| clients.iter().map(|one| one.get("session").status).collect::<Vec<_>>();
-    let (old, old_session) = (outsider.basic("alice", "alice-secret"), outsider.log_in("alice", "alice-secret").0);
+    let old = outsider.basic("alice", "alice-secret");
+    let old_session = outsider.log_in("alice", "alice-secret").0;
     assert_eq!(statuses(&[&old, &old_session]), [200, 200]);
     assert_eq!(root.send("POST", "users", &json!({"name": "alice", "password": "new-secret"})).status, 204);
-    let (new, new_session) = (outsider.basic("alice", "new-secret"), outsider.log_in("alice", "new-secret").0);
+    let new = outsider.basic("alice", "new-secret");
+    let new_session = outsider.log_in("alice", "new-secret").0;
     assert_eq!(statuses(&[&old, &old_session, &new, &new_session]), [401, 401, 200, 200]);
     assert_eq!(root.send("DELETE", "users/alice", &Value::Null).status, 204);
     assert_eq!(statuses(&[&new, &new_session]), [401, 401]);
@@ -341,7 +352,8 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
 
 #[test]
 fn a_certificate_is_a_login_and_stalled_handshakes_keep_nobody_out() {
-    let (folder, ca) = (tempdir().expect("a directory"), Ca::new("ca"));
+    let folder = tempdir().expect("a directory");
+    let ca = Ca::new("ca");
     let keystore = format!("ssl.keystore.location={}", ca.server().write(&folder.path().join("broker.pem")).display());
     let truststore = format!("ssl.truststore.location={}", ca.write(&folder.path().join("ca.pem")).display());
     let rules = "ssl.principal.mapping.rules=RULE:^CN=([a-z]+),.*$/$1/";
@@ -382,7 +394,8 @@ fn a_token_is_a_login_and_may_manage_acls_and_quotas() {
         let signature = URL_SAFE_NO_PAD.encode(key.sign(signed.join(".").as_bytes()));
         Http::to(&broker).with("Authorization", &format!("Bearer {}.{signature}", signed.join(".")))
     };
-    let (root, with_password) = (bearer("millrace"), Http::to(&broker).basic("root", "root-secret"));
+    let root = bearer("millrace");
+    let with_password = Http::to(&broker).basic("root", "root-secret");
     until("the users exist", || (root.get("users").body[1]["name"] == "root").then_some(()));
     assert_eq!([bearer("another").get("users").status, with_password.get("users").status], [401, 401]);
 

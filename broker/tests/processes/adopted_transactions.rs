@@ -43,7 +43,8 @@ pub(crate) fn answer(broker: &Broker, commit: &EndTxnRequest, version: i16) -> E
 
 #[test]
 fn a_forced_promotion_names_the_aborted_transaction_and_lets_its_sink_start() {
-    let ((_theirs, old, source), (_ours, new, here)) = (start(), start());
+    let (_theirs, old, source) = start();
+    let (_ours, new, here) = start();
     source.run("topic create out --partitions 1", 0);
     let open = checkpoint(&old, "sink-0-1", "a");
     here.run(&format!("adopt --from {}", source.0), 0);
@@ -58,7 +59,8 @@ fn a_forced_promotion_names_the_aborted_transaction_and_lets_its_sink_start() {
 
 #[test]
 fn a_checkpointed_transaction_commits_after_the_move_and_a_repeated_commit_after_its_end() {
-    let ((_theirs, old, source), (_ours, new, here)) = (start(), start());
+    let (_theirs, old, source) = start();
+    let (_ours, new, here) = start();
     source.run("topic create out --partitions 1", 0);
     let saved = [("sink-0-1", "a", 2), ("sink-0-2", "b", 5), ("sink-0-3", "c", 2)].map(|(id, value, version)| {
         let commit = checkpoint(&old, id, value);

@@ -23,7 +23,8 @@ fn records(shell: &Shell) -> String {
 
 #[test]
 fn a_group_goes_on_at_the_standby_after_the_loss_of_the_source() {
-    let ((_theirs, lost, source), (_ours, _broker, here)) = (start(), start());
+    let (_theirs, lost, source) = start();
+    let (_ours, _broker, here) = start();
     follow(&source, &here);
     assert_eq!(records(&here), records(&source));
     assert!(here.run("topic describe orders", 0).contains("123456789"));
@@ -40,7 +41,8 @@ fn a_group_goes_on_at_the_standby_after_the_loss_of_the_source() {
 
 #[test]
 fn a_mirror_keeps_its_records_until_a_recopy_when_the_topic_is_created_anew() {
-    let ((_theirs, _source, source), (_ours, _broker, here)) = (start(), start());
+    let (_theirs, _source, source) = start();
+    let (_ours, _broker, here) = start();
     follow(&source, &here);
     let before = records(&source);
     source.run("topic delete orders", 0);
@@ -57,7 +59,8 @@ fn a_mirror_keeps_its_records_until_a_recopy_when_the_topic_is_created_anew() {
 
 #[test]
 fn a_gap_and_a_stray_write_outlast_the_broker_and_the_source() {
-    let ((_theirs, lost, source), (ours, broker, here)) = (start(), start());
+    let (_theirs, lost, source) = start();
+    let (ours, broker, here) = start();
     follow(&source, &here);
     broker.kill();
     source.feed("d\ne\nf\n", "produce orders", 0);
@@ -84,14 +87,16 @@ fn a_gap_and_a_stray_write_outlast_the_broker_and_the_source() {
 
 #[test]
 fn a_wait_brings_the_last_offsets_and_a_commit_from_the_source_is_in_doubt() {
-    let ((_theirs, _source, source), (_ours, broker, here)) = (start(), start());
+    let (_theirs, _source, source) = start();
+    let (_ours, broker, here) = start();
     source.run("topic create __amazon_msk_canary", 0);
     follow(&source, &here);
     source.run("consume orders --group billing --max 1", 0);
     assert!(!here.run("adopt status --wait", 0).contains("canary"));
     assert_eq!(here.run("consume orders --group billing --exit-at-end", 0), "");
 
-    let (mut client, id) = (broker.connect(), StrBytes::from_static_str("moved"));
+    let mut client = broker.connect();
+    let id = StrBytes::from_static_str("moved");
     for (committed, expected) in [(true, ErrorCode::ProducerFenced), (false, ErrorCode::InvalidProducerIdMapping)] {
         let end = EndTxnRequest::default().with_transactional_id(id.clone().into()).with_committed(committed);
         until(&format!("{expected}"), || {
@@ -103,7 +108,8 @@ fn a_wait_brings_the_last_offsets_and_a_commit_from_the_source_is_in_doubt() {
 
 #[test]
 fn the_copy_pauses_at_the_reserve_while_other_topics_take_writes() {
-    let ((_theirs, _source, source), ours) = (start(), tempdir().expect("a directory"));
+    let (_theirs, _source, source) = start();
+    let ours = tempdir().expect("a directory");
     let broker = Broker::start(ours.path(), &[]);
     let here = Shell(broker.address.to_string());
     source.feed("a\n", "produce orders", 0);
@@ -119,7 +125,8 @@ fn the_copy_pauses_at_the_reserve_while_other_topics_take_writes() {
 
 #[test]
 fn a_deletion_at_the_source_reaches_a_checked_promotion_but_not_a_forced_one() {
-    let ((_theirs, _source, source), (_ours, _broker, here)) = (start(), start());
+    let (_theirs, _source, source) = start();
+    let (_ours, _broker, here) = start();
     source.run("topic create saved --partitions 1", 0);
     source.feed("a\nb\nc\n", "produce saved", 0);
     follow(&source, &here);

@@ -106,7 +106,8 @@ fn records_pass_between_open_brokers_and_no_call_gets_around_acls() {
     let configs = [("max.message.bytes", "9000000")];
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &configs }, 1);
     for partition in 0..3 {
-        let (leader, number) = (cluster.leader("single", partition, None), i32::try_from(partition).expect("small"));
+        let leader = cluster.leader("single", partition, None);
+        let number = i32::try_from(partition).expect("small");
         let values = ["x".repeat(if leader == 2 { 3 << 20 } else { 1 }), "last".to_owned()];
         until("a batch", || cluster.broker(leader).connect().produce("single", number, &[&values[0], &values[1]]).ok());
     }

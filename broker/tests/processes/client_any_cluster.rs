@@ -70,7 +70,9 @@ async fn records_are_read_with_every_codec_and_acks() {
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             for acks in [Acks::All, Acks::Leader, Acks::None] {
                 let mut config = ProducerConfig::new(&bootstrap);
-                (config.codec, config.acks, config.idempotence) = (codec, acks, acks == Acks::All);
+                config.codec = codec;
+                config.acks = acks;
+                config.idempotence = acks == Acks::All;
                 let producer = Producer::connect(config).await.unwrap();
                 let values: Vec<String> = (0..500).map(|n| format!("{codec:?} {acks:?} {n}")).collect();
                 send(&producer, &topic, values.clone()).await;
@@ -214,8 +216,10 @@ async fn begin_with(producer: &mut TransactionalProducer, topic: &str, value: &s
 
 fn reader(bootstrap: &str, group: &str) -> ConsumerConfig {
     let mut config = ConsumerConfig::new(bootstrap);
-    (config.group_id, config.auto_commit) = (Some(group.to_owned()), false);
-    (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
+    config.group_id = Some(group.to_owned());
+    config.auto_commit = false;
+    config.offset_reset = OffsetReset::Earliest;
+    config.isolation = Isolation::ReadCommitted;
     config
 }
 

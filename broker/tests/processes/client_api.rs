@@ -50,7 +50,9 @@ fn a_member_with_a_pattern_commits_its_offsets_in_a_transaction() {
             producer.commit().await.expect("committed");
         }
         let mut config = ConsumerConfig::new(address);
-        (config.group_id, config.auto_commit, config.offset_reset) = (Some("g".into()), false, OffsetReset::Earliest);
+        config.group_id = Some("g".into());
+        config.auto_commit = false;
+        config.offset_reset = OffsetReset::Earliest;
         config.isolation = millrace_client::Isolation::ReadCommitted;
         let consumer = Consumer::connect_with(config, GroupProtocol::consumer()).await.expect("connected");
         consumer.subscribe_pattern("input-.*").expect("the protocol has patterns");

@@ -141,8 +141,11 @@ impl Stage {
 
     fn consumer(&self, change: impl FnOnce(&mut ConsumerConfig)) -> Consumer {
         let mut config = ConsumerConfig::new(&self.bootstrap);
-        (config.group_id, config.offset_reset) = (Some(self.name.clone()), OffsetReset::Earliest);
-        (config.heartbeat_interval, config.fetch_max_wait, config.allow_auto_create_topics) = (ms(100), ms(100), false);
+        config.group_id = Some(self.name.clone());
+        config.offset_reset = OffsetReset::Earliest;
+        config.heartbeat_interval = ms(100);
+        config.fetch_max_wait = ms(100);
+        config.allow_auto_create_topics = false;
         config.assignors = vec![if self.kind == Kind::Eager { Assignor::Range } else { Assignor::CooperativeSticky }];
         change(&mut config);
         let is_incremental = self.kind == Kind::Incremental && config.group_id.is_some();
@@ -157,7 +160,8 @@ impl Stage {
     }
 
     fn listening(&self, listener: Listener, change: impl FnOnce(&mut ConsumerConfig)) -> (Consumer, Arc<Listener>) {
-        let (consumer, listener) = (self.consumer(change), Arc::new(listener));
+        let consumer = self.consumer(change);
+        let listener = Arc::new(listener);
         consumer.subscribe_with(&[&self.name], listener.clone()).unwrap();
         (consumer, listener)
     }

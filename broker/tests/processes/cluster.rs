@@ -53,7 +53,8 @@ fn a_record_with_acks_all_is_read_from_the_leader() {
 /// `problem` gets the leader's id and the count of acknowledged records. If it waits for more records, it must update
 /// that count.
 fn survives(problem: impl Fn(&mut Cluster, usize, &mut SeededRng, &Progress, &mut usize)) {
-    let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
+    let rounds = setting("MILLRACE_KILL_ROUNDS", 3);
+    let seed = setting("MILLRACE_KILL_SEED", 1);
     let mut rng = SeededRng::xorshift(seed, 0);
     let mut cluster = three();
     let progress = Arc::new(Progress::default());
@@ -119,7 +120,7 @@ fn transactions_stay_atomic_while_brokers_are_killed() {
             tokio::join!(first.write(), second.write());
             cluster.restart(killed);
             tokio::join!(first.abort(), second.commit());
-            (first, second) = (second, first);
+            std::mem::swap(&mut first, &mut second);
         }
         tokio::join!(first.write(), second.write());
         tokio::join!(first.commit(), second.commit());

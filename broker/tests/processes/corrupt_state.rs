@@ -24,7 +24,8 @@ fn flip(root: &Path, bytes: &[u8]) {
         let position = std::fs::read(&path).expect("a file").windows(bytes.len()).position(|some| some == bytes)?;
         Some((path, position))
     });
-    let ((path, position), at) = (found.expect("a segment has them"), bytes.len() - 2);
+    let (path, position) = found.expect("a segment has them");
+    let at = bytes.len() - 2;
     let file = std::fs::File::options().write(true).open(path).expect("it opens");
     file.write_all_at(&[bytes[at] ^ 4], (position + at) as u64).expect("written");
 }
@@ -59,7 +60,8 @@ fn a_corrupt_offset_is_repaired_before_its_group_gets_it() {
     cluster.stop(hit);
     flip(&cluster.directory(hit), &777_i64.to_be_bytes());
     cluster.restart(hit);
-    let (shell, line) = (Shell(cluster.bootstrap()), format!("cluster move __consumer_offsets 0 --leader={hit}"));
+    let shell = Shell(cluster.bootstrap());
+    let line = format!("cluster move __consumer_offsets 0 --leader={hit}");
     until("the repair", || {
         let _may_be_too_early = shell.command(&line).output().expect("it runs");
         assert!(committed(cluster.broker(hit)).is_none_or(|offset| offset == 777));

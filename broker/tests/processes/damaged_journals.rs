@@ -162,7 +162,8 @@ fn a_founder_without_its_metadata_gets_them_back_from_the_broker_that_has_joined
 fn a_segment_that_is_lost_with_the_write_ahead_log_is_no_deletion() {
     let mut joined = Joined::start(3, &[]);
     joined.await_acceptors(3);
-    let (shell, directory) = (Shell(joined.bootstrap()), joined.directory(3));
+    let shell = Shell(joined.bootstrap());
+    let directory = joined.directory(3);
     let lead = |id: usize| {
         let moved = || shell.command(&format!("cluster move t 0 --leader={id}")).output().expect("it runs");
         until("it leads", || moved().status.success().then_some(()));

@@ -27,7 +27,8 @@ fn delete(name: &str) -> DeleteTopicsRequest {
 fn a_topic_deleted_while_its_logs_open_leaves_no_state() {
     let root = tempdir().expect("a directory");
     let broker = Broker::start(root.path(), &[]);
-    let (mut one, mut other) = (broker.connect(), broker.connect());
+    let mut one = broker.connect();
+    let mut other = broker.connect();
     for round in 0..30 {
         let name = format!("t{round}");
         one.send(&create(&name), 7);

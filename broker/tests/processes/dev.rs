@@ -91,7 +91,8 @@ fn a_lost_response_duplicates_a_record_only_without_idempotence() {
     assert_eq!(dev.http("admin", "GET", "/dev/faults", "").0, 404, "a broker has no such route");
 
     for headers in ["Host: page.example", "Host: localhost\r\nOrigin: https://page.example"] {
-        let (mut stream, mut status) = (dev.connect("control"), [0; 12]);
+        let mut stream = dev.connect("control");
+        let mut status = [0; 12];
         write!(stream, "POST /dev/brokers/1/stop HTTP/1.1\r\n{headers}\r\nContent-Length: 0\r\n\r\n").unwrap();
         stream.read_exact(&mut status).unwrap();
         assert_eq!(&status, b"HTTP/1.1 403");

@@ -185,7 +185,8 @@ impl Site {
 
     fn walk(&mut self, rows: &[Row]) {
         for (number, &(configs, remedy, restarts)) in rows.iter().enumerate() {
-            let (topic, what) = (format!("t{number}"), format!("{configs:?}, {remedy:?}, restart: {restarts}"));
+            let topic = format!("t{number}");
+            let what = format!("{configs:?}, {remedy:?}, restart: {restarts}");
             let probe = format!("probe{number}");
             self.create(&probe, 1, PLAIN);
             self.create(&topic, PARTITIONS, configs);
@@ -245,7 +246,8 @@ impl Site {
     /// A power loss has undone the growth of a segment whose last records are in the shared journal. The disk is filled
     /// before the start. Without a reserve, the start goes on too, and the partition opens once there is room.
     fn replay(&mut self, has_reserve: bool) {
-        let (data, topic) = (self.folders[0].join("disk/data"), format!("replayed-{has_reserve}"));
+        let data = self.folders[0].join("disk/data");
+        let topic = format!("replayed-{has_reserve}");
         let before = files(&data.join("topics"));
         self.create(&topic, 1, PLAIN);
         let has_journal =

@@ -125,7 +125,8 @@ fn a_join_that_has_to_wait_is_not_refused() {
 #[test]
 fn short_lived_topics_are_no_outage() {
     let joined = Joined::start(3, &[]);
-    let (shell, is_done) = (Shell(joined.bootstrap()), AtomicBool::new(false));
+    let shell = Shell(joined.bootstrap());
+    let is_done = AtomicBool::new(false);
     let outages = std::thread::scope(|scope| {
         let looks = scope.spawn(|| {
             let places = ALL.into_iter().cycle().take_while(|_| !is_done.load(Relaxed)).take(100_000);

@@ -48,7 +48,8 @@ fn walk(count: usize, run: fn(&Site, &Cell), step: usize) {
     let next = AtomicUsize::new(0);
     // The metadata have the addresses of their brokers, so each thread has a cluster of its own.
     let work = || {
-        let (site, mut failed) = (Site::prepare(count), Vec::new());
+        let site = Site::prepare(count);
+        let mut failed = Vec::new();
         while let Some((name, kind, damage)) = cells.get(next.fetch_add(1, Ordering::Relaxed)) {
             let Some(cell) = site.lay_out(kind, *damage) else { continue };
             eprintln!("cell: {name}");
@@ -68,7 +69,8 @@ fn walk(count: usize, run: fn(&Site, &Cell), step: usize) {
 }
 
 fn alone(site: &Site, cell: &Cell) {
-    let (directory, mut expected) = (site.directory(), site.expected.clone());
+    let directory = site.directory();
+    let mut expected = site.expected.clone();
     let (code, report) = offline("check", &directory, &[]);
     let findings = report["findings"].as_array().expect("findings");
     if findings.iter().any(|finding| finding["next_start"] == "refuses to start") {

@@ -95,7 +95,8 @@ fn returning_replicas_follow_the_forced_configuration() {
     cluster.restart(4);
     cluster.restart(2);
     cluster.await_in_sync(1, TOPIC, 3);
-    let (begun, mut offset) = (std::time::Instant::now(), 0);
+    let begun = std::time::Instant::now();
+    let mut offset = 0;
     while offset < 20 {
         offset = write(&cluster, "all again");
         assert!(begun.elapsed() < DEADLINE, "writes go on");

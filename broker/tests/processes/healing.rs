@@ -28,7 +28,8 @@ fn lose_a_broker(factor: usize) -> (Joined, Shell, Value) {
     let health = joined.broker(1).json("GET", "/api/v1/cluster/health", "").1;
     let causes = health["causes"].as_array().expect("a list");
     let cause = causes.iter().find(|one| one["kind"] == "replicas-stuck").expect("named").clone();
-    let (advice, summary) = (cause["advice"].as_str().expect("text"), cause["summary"].as_str().expect("text"));
+    let advice = cause["advice"].as_str().expect("text");
+    let summary = cause["summary"].as_str().expect("text");
     let status = shell.run("cluster status", 0);
     assert!(status.contains(&format!("{summary}: test")) && status.contains(advice), "{status}");
     let explained = shell.command("explain test").output().expect("it runs").stdout;

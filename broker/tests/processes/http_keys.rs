@@ -149,7 +149,8 @@ fn a_store_with_too_many_keys_is_not_healthy_but_holds_up_no_restart() {
 fn keys_have_any_bytes_and_each_refusal_has_its_cause() {
     let folder = tempfile::tempdir().expect("a directory");
     let broker = Broker::start(folder.path(), &[]);
-    let (http, mut client) = (Http::to(&broker), broker.connect());
+    let http = Http::to(&broker);
+    let mut client = broker.connect();
     let small = [ENABLED, ("cleanup.policy", "compact,delete"), ("conditional.append.max.bytes", "2000")];
     for (name, count, configs) in [("s", 1, &small[..]), ("two", 2, &small), ("log", 2, &[ENABLED]), ("plain", 1, &[])]
     {

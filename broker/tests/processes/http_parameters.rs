@@ -43,7 +43,8 @@ fn walk(http: &Http, method: &str, path: &str, operation: &Value) {
     }
     let parameters = operation["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
     for parameter in parameters.iter().filter(|it| it["in"] == "query") {
-        let (name, kind) = (parameter["name"].as_str().expect("a name"), parameter["schema"]["type"].to_string());
+        let name = parameter["name"].as_str().expect("a name");
+        let kind = parameter["schema"]["type"].to_string();
         if !kind.contains("array") {
             let value = if kind.contains("boolean") { "true" } else { "1" };
             refused(http, &format!("?{name}={value}&{name}=0"), &Value::Null, "twice");

@@ -28,7 +28,8 @@ fn restart(address: &str, directory: &Path, rng: &mut SeededRng) -> Broker {
 }
 
 fn survives(flush_messages: &str, growth: u64) {
-    let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
+    let rounds = setting("MILLRACE_KILL_ROUNDS", 3);
+    let seed = setting("MILLRACE_KILL_SEED", 1);
     let mut rng = SeededRng::xorshift(seed, 0);
     let directory = tempdir().expect("a directory");
     let address = crate::common::lasting_address();

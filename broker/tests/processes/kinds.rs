@@ -48,7 +48,8 @@ fn a_watch_sees_the_keys_that_retention_removes() {
 #[test]
 #[ignore = "a checked promotion waits 10 s"]
 fn a_store_returns_with_its_later_writes_and_despite_an_expiry_at_the_source() {
-    let ((_theirs, _source, source), (_ours, _broker, here)) = (start(), start());
+    let (_theirs, _source, source) = start();
+    let (_ours, _broker, here) = start();
     source.run("kv create s", 0);
     source.run("kv put s a 0", 0);
     source.run("kv put s worker up --ttl 25s", 0);
@@ -66,7 +67,8 @@ fn a_store_returns_with_its_later_writes_and_despite_an_expiry_at_the_source() {
 #[test]
 fn a_restored_store_repeats_no_epoch_and_no_revision() {
     let folder = tempdir().expect("a directory");
-    let (data, copy) = (folder.path().join("data"), folder.path().join("copy"));
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
     let put = |directory, lines: &[&str]| {
         let broker = Broker::start(directory, &[]);
         let shell = Shell(broker.address.to_string());
@@ -77,7 +79,8 @@ fn a_restored_store_repeats_no_epoch_and_no_revision() {
     };
     put(&data, &["kv create s", "kv put s old 1"]);
     assert!(std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().expect("it runs").success());
-    let (lost, new) = (put(&data, &["kv put s lost 1", "kv put s lost 2"]), put(&copy, &["kv put s new 1"]));
+    let lost = put(&data, &["kv put s lost 1", "kv put s lost 2"]);
+    let new = put(&copy, &["kv put s new 1"]);
     assert!(new.0 > lost.0 && new.1 > lost.1, "{lost:?} before the restore, and {new:?} after it");
 }
 

@@ -98,7 +98,8 @@ fn a_holder_past_its_lease_cannot_write() {
         let new = store.acquire(LockConfig::new("lock", "new", Duration::from_secs(4))).await?;
         assert!(!old.is_held() && new.is_held() && new.token() > old.token());
         assert!(matches!(old.lost(Duration::ZERO).await, ClientError::Timeout { .. }));
-        let (tokens, fenced) = ([old.token(), new.token()], Some((Condition::Fence, new.token())));
+        let tokens = [old.token(), new.token()];
+        let fenced = Some((Condition::Fence, new.token()));
         assert_eq!(unmet(old.write([Write::put("k", "old")]).await), fenced);
         assert_eq!(unmet(old.release().await), fenced);
         assert!(store.try_acquire(paused).await?.is_none());
@@ -146,7 +147,8 @@ fn writes_and_a_lock_survive_the_kill_of_the_leader() {
     run(async {
         let store = Store::open(StoreConfig::new(&cluster.bootstrap(), "kv")).await?;
         let lock = store.acquire(LockConfig::new("lock", "me", DEADLINE)).await?;
-        let (mut watch, mut writers) = (store.watch_prefix("w", 0).await?, JoinSet::new());
+        let mut watch = store.watch_prefix("w", 0).await?;
+        let mut writers = JoinSet::new();
         for writer in 0..16 {
             let store = store.clone();
             // Each key has one writer, so only a write's own earlier attempt could make its condition fail.

@@ -164,7 +164,8 @@ fn check_unknown_age(cluster: &Cluster) {
 }
 
 async fn begin_transaction(cluster: &Cluster) -> TransactionalProducer {
-    let (config, mut transactions) = (ProducerConfig::new(&cluster.bootstrap()), TransactionConfig::new("cashier"));
+    let config = ProducerConfig::new(&cluster.bootstrap());
+    let mut transactions = TransactionConfig::new("cashier");
     transactions.timeout = Duration::from_secs(600);
     let mut producer = TransactionalProducer::connect(config, transactions).await.expect("initialized");
     producer.begin().expect("the first one");

@@ -80,10 +80,12 @@ fn a_few_stalls_drain_nobody() {
 
 #[test]
 fn an_operator_ends_an_automatic_drain_through_any_broker() {
-    let (mut cluster, machine) = (three_brokers(), Machine::new());
+    let mut cluster = three_brokers();
+    let machine = Machine::new();
     cluster.stop(3);
     let _third = machine.run(cluster.command(3)).ready();
-    let (first, second) = (cluster.broker(1), cluster.broker(2));
+    let first = cluster.broker(1);
+    let second = cluster.broker(2);
     let third_status = |by: &Broker| by.json("GET", "/api/v1/cluster/status", "").1["brokers"][2].clone();
 
     machine.set("flush", 500);
@@ -118,7 +120,8 @@ fn produce_ahead(broker: &Broker, nights: u64) -> i16 {
 
 #[test]
 fn a_waking_cluster_takes_records_at_once() {
-    let (mut cluster, machine) = (three_brokers(), Machine::new());
+    let mut cluster = three_brokers();
+    let machine = Machine::new();
     (1..=3).for_each(|id| cluster.kill(id));
     let brokers = [1, 2, 3].map(|id| machine.run(cluster.command(id))).map(Starting::ready);
     for night in 1..=3 {

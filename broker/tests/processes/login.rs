@@ -179,10 +179,12 @@ fn show_token(broker: &Broker, id: u8, signer: u8) -> Option<i16> {
 
 /// Starts an HTTPS server that answers every request with the current text of `page`, and returns its URL.
 fn publish(ca: &Ca, page: Arc<Mutex<String>>) -> String {
-    let (own, provider) = (ca.server(), Arc::clone(ca.client_config(None).crypto_provider()));
+    let own = ca.server();
+    let provider = Arc::clone(ca.client_config(None).crypto_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.expect("versions").with_no_client_auth().with_single_cert(vec![own.der()], own.private_key());
-    let (config, listener) = (Arc::new(config.expect("a pair")), TcpListener::bind("127.0.0.1:0").expect("bound"));
+    let config = Arc::new(config.expect("a pair"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let url = format!("https://{}/jwks", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -210,7 +212,9 @@ fn with_tokens(folder: &Path, url: &str, trusted: &Ca, refresh_ms: u32) -> Broke
 
 #[test]
 fn the_keys_of_tokens_follow_their_server() {
-    let (folder, ca, page) = (tempfile::tempdir().expect("a folder"), Ca::new("idp"), Arc::<Mutex<String>>::default());
+    let folder = tempfile::tempdir().expect("a folder");
+    let ca = Ca::new("idp");
+    let page = Arc::<Mutex<String>>::default();
     let broker = with_tokens(folder.path(), &publish(&ca, Arc::clone(&page)), &ca, 50);
     let set = |text: String| *page.lock().expect("no panic") = text;
     broker.logged("cannot read the JWKS");
@@ -234,7 +238,9 @@ fn the_keys_of_tokens_follow_their_server() {
 
 #[test]
 fn a_new_key_is_fetched_when_a_token_names_it() {
-    let (folder, ca, page) = (tempfile::tempdir().expect("a folder"), Ca::new("idp"), Arc::new(Mutex::new(jwks(1))));
+    let folder = tempfile::tempdir().expect("a folder");
+    let ca = Ca::new("idp");
+    let page = Arc::new(Mutex::new(jwks(1)));
     let broker = with_tokens(folder.path(), &publish(&ca, Arc::clone(&page)), &ca, 3_600_000);
     until("the keys are read", || (metric(&broker, "millrace_jwks_keys") == 1).then_some(()));
     *page.lock().expect("no panic") = jwks(2);

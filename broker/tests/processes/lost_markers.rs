@@ -35,7 +35,8 @@ fn await_completion(broker: &Broker) {
 /// Each producer's next transaction has the opposite outcome, and the producers use different flows.
 #[test]
 fn a_lost_marker_returns_with_its_outcome() {
-    let (root, address) = (tempdir().expect("a directory"), lasting_address());
+    let root = tempdir().expect("a directory");
+    let address = lasting_address();
     let mut broker = Broker::start_at(&address, root.path(), SETTINGS);
     assert_eq!(broker.connect().create_topic(TOPIC, PARTITIONS, &[("flush.messages", "1000000")]), 0);
     runtime().block_on(async {

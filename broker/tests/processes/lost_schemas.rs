@@ -15,7 +15,8 @@ fn schema(size: u8) -> String {
 }
 
 fn register(broker: &Broker, size: u8, id: Option<i64>) -> i64 {
-    let (path, body) = (format!("/registry/subjects/s{size}/versions"), json!({"schema": schema(size), "id": id}));
+    let path = format!("/registry/subjects/s{size}/versions");
+    let body = json!({"schema": schema(size), "id": id});
     if id.is_some() {
         let mode = || broker.http("PUT", &format!("/registry/mode/s{size}"), r#"{"mode":"IMPORT"}"#).0 == 200;
         until("the mode", || mode().then_some(()));
@@ -32,7 +33,8 @@ fn register_apart(broker: &Broker, size: u8, used: &mut BTreeSet<i64>) {
 
 #[test]
 fn imported_ids_stay_unused_after_an_undo_a_deletion_and_a_restore() {
-    let (site, mut used) = (Site::new(), BTreeSet::from([0, 1]));
+    let site = Site::new();
+    let mut used = BTreeSet::from([0, 1]);
     let broker = site.start("old", ON);
     assert_eq!(register(&broker, 1, None), 1);
     site.ok(&broker, "backup create --name one");
@@ -68,7 +70,8 @@ fn imported_ids_stay_unused_after_an_undo_a_deletion_and_a_restore() {
 
 #[test]
 fn a_directory_from_before_the_first_schema_does_not_begin_at_the_first_id() {
-    let (site, mut used) = (Site::new(), BTreeSet::from([0]));
+    let site = Site::new();
+    let mut used = BTreeSet::from([0]);
     let broker = site.start("old", ON);
     site.ok(&broker, "topic create orders");
     broker.kill();
@@ -99,7 +102,8 @@ fn moved_ids_stay_unused_although_the_registry_has_only_read_them() {
 #[test]
 fn an_id_that_the_source_gave_after_the_last_copy_stays_unused_after_the_promotion() {
     let site = Site::new();
-    let (source, here) = (site.start("source", ON), site.start("here", ON));
+    let source = site.start("source", ON);
+    let here = site.start("here", ON);
     assert_eq!(register(&source, 1, None), 1);
     site.ok(&here, &format!("adopt --from {}", source.address));
     until("the copy", || (here.http("GET", "/registry/schemas/ids/1", "").0 == 200).then_some(()));

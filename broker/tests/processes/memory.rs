@@ -78,7 +78,8 @@ fn clients_that_take_no_responses_are_closed() {
 #[test]
 fn stores_share_the_memory_for_keys() {
     let (_directory, broker, _) = small_broker();
-    let (shell, value) = (Shell(broker.address.to_string()), "v".repeat(900_000));
+    let shell = Shell(broker.address.to_string());
+    let value = "v".repeat(900_000);
     let put = |store: &str, key: usize| broker.http("PUT", &format!("/api/v1/topics/{store}/keys/{key}"), &value);
     ["a", "b"].iter().for_each(|store| _ = shell.run(&format!("kv create {store}"), 0));
     let outcomes: Vec<_> = (0..8).map(|key| put(["a", "b"][key % 2], key)).collect();

@@ -44,7 +44,8 @@ fn no_later_command_changes_a_point_and_its_restore_only_reads() {
         // The first is larger than a command, so a broker gets it in parts.
         assert_eq!(old.connect().produce(name, 0, &[&name.repeat(if name == "a" { 3 << 20 } else { 1 }), "x"]), Ok(0));
     }
-    let (records, path) = (names.map(|name| site.records(&old, name)), point(&site, &old));
+    let records = names.map(|name| site.records(&old, name));
+    let path = point(&site, &old);
     for (name, lines) in names.iter().zip(mistakes) {
         lines.split(';').for_each(|line| drop(site.ok(&old, &line.replace('T', name))));
     }
@@ -52,7 +53,8 @@ fn no_later_command_changes_a_point_and_its_restore_only_reads() {
     (0..4).for_each(|_| drop(point(&site, &old)));
     old.kill();
 
-    let (before, new) = (objects(&site.path("store"), ""), Broker::start(&site.path("elsewhere"), &[]));
+    let before = objects(&site.path("store"), "");
+    let new = Broker::start(&site.path("elsewhere"), &[]);
     site.ok(&new, &format!("restore --from ./store --point {path}"));
     assert!(names.map(|name| site.records(&new, name)) == records);
     assert_eq!(objects(&site.path("store"), ""), before);
@@ -64,7 +66,8 @@ fn a_drill_is_harmless_and_a_takeover_waits_for_the_end_of_the_cluster() {
     let live = site.start("live", &["log.retention.check.interval.ms=20"]);
     create(&live, "t", 1, &[TIERED, PROMPT, ("local.retention.bytes", "0")]);
     assert_eq!(live.connect().produce("t", 0, &["first"]), Ok(0));
-    let (first, drill) = (point(&site, &live), site.start("drill", &["remote.backup.retention.ms=0"]));
+    let first = point(&site, &live);
+    let drill = site.start("drill", &["remote.backup.retention.ms=0"]);
     until("a sign of life", || site.path("store/live/alive").exists().then_some(()));
     site.ends(&drill, "restore --from ./store --take-over", 5, "still runs");
     assert_eq!(live.connect().produce("t", 0, &["second"]), Ok(1));
@@ -92,7 +95,8 @@ fn a_restore_fails_if_groups_return_without_the_topics_that_they_have_filled() {
         assert_eq!(old.connect().produce(name, 0, &["x"]), Ok(0));
     }
     commit(&mut old.connect(), "shop", "orders", 0, 1);
-    let (lacking, new) = (point(&site, &old), site.start("new", &[]));
+    let lacking = point(&site, &old);
+    let new = site.start("new", &[]);
     let line = format!("restore --from ./store --point {lacking} --dry-run");
     site.ends(&new, &line, 5, "not backed up: changelog");
     site.ok(&new, &format!("{line} --accept-loss"));
@@ -105,7 +109,8 @@ fn a_restore_fails_if_groups_return_without_the_topics_that_they_have_filled() {
 #[test]
 fn no_point_has_a_position_without_its_record() {
     let site = Site::new();
-    let (old, is_over) = (site.start("old", &[]), AtomicBool::new(false));
+    let old = site.start("old", &[]);
+    let is_over = AtomicBool::new(false);
     for (name, partitions) in [("a-records", 1), ("bulk", 60), ("positions", 1), ("z-records", 1)] {
         create(&old, name, partitions, &[TIERED]);
     }
@@ -168,7 +173,8 @@ fn the_objects_of_many_points_are_merged_and_swept() {
         await_tiered(&old, "t", offset + 1);
     }
     until("one object", || (objects(&site.path("store"), "/data/").len() == 1).then_some(()));
-    let (records, new) = (site.records(&old, "t"), site.start("new", &[]));
+    let records = site.records(&old, "t");
+    let new = site.start("new", &[]);
     old.kill();
     site.ok(&new, "restore --from ./store");
     assert_eq!(site.records(&new, "t"), records);

@@ -31,7 +31,8 @@ const NUMBERS: SharedTopic<'static> =
 
 /// Writes the key file, and returns its setting.
 fn key_file(folder: &Path, keys: &[&str]) -> String {
-    let (new, file) = (folder.join("keys.new"), folder.join("keys"));
+    let new = folder.join("keys.new");
+    let file = folder.join("keys");
     std::fs::write(&new, keys.join("\n")).and_then(|()| std::fs::rename(&new, &file)).expect("written");
     format!("cluster.key.file={}", file.display())
 }
@@ -54,7 +55,9 @@ fn hello(from: i32) -> Bytes {
 
 /// The frames with which broker 1 relays `request` to broker 3.
 fn relayed(user: &str, request: Bytes) -> Vec<u8> {
-    let (cluster_id, principal, host) = (CLUSTER.to_owned(), format!("User:{user}"), "192.0.2.1".to_owned());
+    let cluster_id = CLUSTER.to_owned();
+    let principal = format!("User:{user}");
+    let host = "192.0.2.1".to_owned();
     [Relay { cluster_id, from: BrokerId(1), to: BrokerId(3), principal, host }.frame(), request].concat()
 }
 
@@ -64,12 +67,14 @@ fn describe_group(user: &str) -> Vec<u8> {
 
 #[test]
 fn unauthenticated_clients_get_nothing_from_a_cluster_with_a_key() {
-    let (folder, key) = (tempdir().expect("a directory"), "01".repeat(32));
+    let folder = tempdir().expect("a directory");
+    let key = "01".repeat(32);
     let acls = ["authorizer.class.name=standard", "super.users=User:ANONYMOUS;User:admin"];
     let cluster = Cluster::start(3, &[NUMBERS], &[&key_file(folder.path(), &[&key]), acls[0], acls[1]]);
     await_all_sessions(&cluster, 3);
     until("gossip with the key", || (cluster.metric(3, GOSSIP_RECEIVED) > 0.0).then_some(()));
-    let (third, first) = (cluster.peer(3), derived(&key, &naming("urn:millrace:broker:1")));
+    let third = cluster.peer(3);
+    let first = derived(&key, &naming("urn:millrace:broker:1"));
     for (way, logged) in [
         (Way::Plain, "it does not use TLS"),
         (Way::TlsWithoutCertificate, "it has shown no certificate"),
@@ -106,7 +111,9 @@ fn unauthenticated_clients_get_nothing_from_a_cluster_with_a_key() {
 
 #[test]
 fn brokers_use_the_ca_of_the_operator_and_follow_its_files() {
-    let (folder, key, ca) = (tempdir().expect("a directory"), "01".repeat(32), Ca::new("old"));
+    let folder = tempdir().expect("a directory");
+    let key = "01".repeat(32);
+    let ca = Ca::new("old");
     let keystore = ca.issue(&naming("urn:millrace:broker")).write(&folder.path().join("peer.pem"));
     let truststore = ca.write(&folder.path().join("ca.pem"));
     let settings = [
@@ -124,7 +131,8 @@ fn brokers_use_the_ca_of_the_operator_and_follow_its_files() {
     assert!(cluster.metric(1, "millrace_tls_certificate_expiry_timestamp_seconds") > 0.0);
 
     // Broker 3 starts with a certificate of its own, which is then replaced by that of broker 2.
-    let (own, new) = (folder.path().join("3.pem"), Ca::new("new"));
+    let own = folder.path().join("3.pem");
+    let new = Ca::new("new");
     ca.issue(&naming("urn:millrace:broker:3")).write(&own);
     cluster.kill(3);
     cluster.restart_with(3, &[&format!("peer.ssl.keystore.location={}", own.display())]);
@@ -141,7 +149,9 @@ fn brokers_use_the_ca_of_the_operator_and_follow_its_files() {
 
 #[test]
 fn connections_under_a_removed_key_end_and_no_record_is_lost() {
-    let (folder, old, new) = (tempdir().expect("a directory"), "01".repeat(32), "02".repeat(32));
+    let folder = tempdir().expect("a directory");
+    let old = "01".repeat(32);
+    let new = "02".repeat(32);
     let cluster = Cluster::start(3, &[NUMBERS], &[&key_file(folder.path(), &[&old]), "log.level=info"]);
     let progress = Arc::new(Progress::default());
     let producer = produce(&cluster.bootstrap(), &progress);
@@ -206,7 +216,8 @@ fn a_running_cluster_is_secured_without_losing_its_quorum_or_a_record() {
 #[test]
 #[ignore = "restarts brokers nine times under a producer at full speed"]
 fn a_running_cluster_is_secured_under_load() {
-    let (folder, mut cluster) = (tempdir().expect("a directory"), Cluster::start(3, &[NUMBERS], &[]));
+    let folder = tempdir().expect("a directory");
+    let mut cluster = Cluster::start(3, &[NUMBERS], &[]);
     let progress = Arc::new(Progress::default());
     let producer = produce(&cluster.bootstrap(), &progress);
     secure_one_at_a_time(&mut cluster, folder.path(), |_, _| {

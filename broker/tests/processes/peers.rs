@@ -23,7 +23,8 @@ pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
 
 /// Starts a broker that does not belong to the cluster.
 fn outsider(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
-    let (mut command, file) = (command(&directory.join("data"), &[]), directory.join("outsider.toml"));
+    let mut command = command(&directory.join("data"), &[]);
+    let file = directory.join("outsider.toml");
     command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(&file);
     std::fs::write(&file, cluster_file(cluster_id, brokers)).expect("written");
     Starting::run(command).ready()
@@ -121,7 +122,8 @@ fn a_data_directory_that_lacks_a_start_is_rejected_and_starts_again_as_restored(
     let mut cluster = Cluster::start(2, &[], &[]);
     await_all_sessions(&cluster, 2);
     cluster.stop(2);
-    let (data, copy) = (cluster.directory(2), cluster.directory(8));
+    let data = cluster.directory(2);
+    let copy = cluster.directory(8);
     let copied = Command::new("cp").arg("-r").arg(&data).arg(&copy).status().expect("cp is there");
     assert!(copied.success());
     cluster.restart(2);
@@ -202,7 +204,9 @@ fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
 fn gossip_goes_on_while_the_key_rotates_and_finds_a_killed_broker() {
     const REFUSED: &str = "millrace_gossip_refused_datagrams_total";
     let folder = tempdir().expect("a directory");
-    let (file, old, new) = (folder.path().join("keys"), "01".repeat(32), "02".repeat(32));
+    let file = folder.path().join("keys");
+    let old = "01".repeat(32);
+    let new = "02".repeat(32);
     std::fs::write(&file, &old).expect("written");
     let setting = format!("cluster.key.file={}", file.display());
     // Use host names, so that the test also covers the name lookup for gossip datagrams.
@@ -230,16 +234,21 @@ fn a_recorded_datagram_is_not_accepted_again() {
     (1..=3).for_each(|id| await_gossip(&cluster, id, ["alive"; 3]));
     // The test takes the place of broker 3, and answers a datagram as a new process of that broker would.
     cluster.kill(3);
-    let (socket, mut buffer) = (UdpSocket::bind(cluster.peer(3)).expect("the port is free"), [0; MAX_DATAGRAM]);
+    let socket = UdpSocket::bind(cluster.peer(3)).expect("the port is free");
+    let mut buffer = [0; MAX_DATAGRAM];
     socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
     let length = socket.recv(&mut buffer).expect("a datagram");
-    let (ring, tag, datagram) = (KeyRing::of_cluster(CLUSTER), ClusterTag::of(CLUSTER), &buffer[..length]);
-    let (nonce, writer) = (nonce_of(datagram).expect("a nonce"), sender_of(&ring.open(tag, datagram).expect("opened")));
+    let ring = KeyRing::of_cluster(CLUSTER);
+    let tag = ClusterTag::of(CLUSTER);
+    let datagram = &buffer[..length];
+    let nonce = nonce_of(datagram).expect("a nonce");
+    let writer = sender_of(&ring.open(tag, datagram).expect("opened"));
     let Freshness::Unproven(sender, challenge) = ReplayGuard::new(BrokerId(3), 1).check(nonce, writer, |_| writer)
     else {
         panic!("a datagram for an earlier process is accepted");
     };
-    let (id, challenge) = (usize::try_from(sender.0).expect("an id"), ring.seal(tag, challenge, &[]).expect("short"));
+    let id = usize::try_from(sender.0).expect("an id");
+    let challenge = ring.seal(tag, challenge, &[]).expect("short");
     for _ in 0..3 {
         socket.send_to(&challenge, cluster.peer(id)).expect("sent");
     }

@@ -17,7 +17,8 @@ fn a_cluster_without_the_calls_of_linux_keeps_its_records_through_a_kill() {
     };
     start(&mut joined);
     assert!(!joined.broker(1).http("GET", "/metrics", "").1.contains("millrace_process_memory_bytes"), "/proc is read");
-    let (shell, records) = (Shell(joined.bootstrap()), format!("{}\n", "x".repeat(999)).repeat(3_000));
+    let shell = Shell(joined.bootstrap());
+    let records = format!("{}\n", "x".repeat(999)).repeat(3_000);
     shell.run("topic create t --replication-factor 3", 0);
     shell.feed(&records, "produce t", 0);
     [1, 2, 3].into_iter().for_each(|place| joined.take(place).kill());

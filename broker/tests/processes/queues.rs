@@ -15,8 +15,8 @@ use crate::common::{Broker, DEADLINE, until};
 fn work(address: &str, expected: &[(&str, i16, Acknowledgement)]) {
     runtime().block_on(async {
         let mut config = ShareConfig::new(address, "jobs");
-        (config.acknowledgement_mode, config.fetch_max_wait) =
-            (AcknowledgementMode::Explicit, Duration::from_millis(50));
+        config.acknowledgement_mode = AcknowledgementMode::Explicit;
+        config.fetch_max_wait = Duration::from_millis(50);
         let mut consumer = ShareConsumer::connect(config).await.expect("connected");
         consumer.subscribe(&["jobs"]).expect("subscribed");
         for (value, count, decision) in expected {
@@ -128,7 +128,8 @@ fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped() {
 
 #[test]
 fn a_standby_finds_the_jobs_of_dead_letters_without_copies() {
-    let ((_theirs, broker, source), (_ours, _standby, here)) = (start(), start());
+    let (_theirs, broker, source) = start();
+    let (_ours, _standby, here) = start();
     let create = "queue create jobs --partitions 1 --set errors.deadletterqueue.copy.record.enable=false";
     source.run(create, 0);
     runtime().block_on(async {

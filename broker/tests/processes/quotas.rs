@@ -58,7 +58,8 @@ fn a_muted_connection_is_not_idle_and_does_not_delay_a_shutdown() {
 fn a_muted_connection_ends_with_its_client_unless_records_are_unread() {
     let directory = tempfile::tempdir().expect("a directory");
     let broker = slow_broker(directory.path(), &[]);
-    let (mut hasty, gone) = (muted(&broker), muted(&broker));
+    let mut hasty = muted(&broker);
+    let gone = muted(&broker);
     hasty.send(&produce_request("t", 0, &["without acknowledgement"], 0), 9);
     drop((hasty, gone));
     until("one connection has ended", || (broker.metric("millrace_connections") == 1.0).then_some(()));

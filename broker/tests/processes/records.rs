@@ -36,7 +36,8 @@ impl Tail {
 
     /// Returns the data of the next event of this name. The events are small, so no chunk of HTTP ends within one.
     pub(crate) fn next(&mut self, wanted: &str) -> Value {
-        let (mut name, began) = (String::new(), std::time::Instant::now());
+        let mut name = String::new();
+        let began = std::time::Instant::now();
         loop {
             assert!(began.elapsed() < DEADLINE, "no event {wanted}");
             let line = self.lines.next().expect("the tail goes on").expect("read");
@@ -66,7 +67,8 @@ pub(crate) fn column(rows: &Value, name: &str) -> Vec<Value> {
 
 /// Returns the values of all pages of a search, each page from another broker.
 fn values(brokers: &[Http], query: &str) -> Vec<Value> {
-    let (mut values, mut cursor) = (Vec::new(), String::new());
+    let mut values = Vec::new();
+    let mut cursor = String::new();
     for http in brokers.iter().cycle().take(100) {
         let page = http.get(&format!("topics/orders/records?{query}&cursor={cursor}")).body;
         assert_eq!(page["unreachable"], json!([]), "{page}");
@@ -84,7 +86,8 @@ fn value(number: i64) -> Value {
 #[test]
 fn records_are_produced_searched_and_followed_through_any_broker() {
     let folder = tempfile::tempdir().expect("a directory");
-    let (mut settings, key) = (settings(&folder, "SASL_PLAINTEXT"), folder.path().join("cluster.key"));
+    let mut settings = settings(&folder, "SASL_PLAINTEXT");
+    let key = folder.path().join("cluster.key");
     std::fs::write(&key, "0123456789abcdef".repeat(4)).expect("written");
     settings.retain(|setting| !setting.starts_with("audit"));
     settings.push(format!("cluster.key.file={}", key.display()));
@@ -96,8 +99,8 @@ fn records_are_produced_searched_and_followed_through_any_broker() {
     let mut cluster = Cluster::start(3, &topics, &settings.iter().map(String::as_str).collect::<Vec<_>>());
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
     let outsiders = [1, 2, 3].map(|id| Http::to(cluster.broker(id)));
-    let (roots, alices) =
-        (outsiders.each_ref().map(root), outsiders.each_ref().map(|it| it.basic("alice", "alice-secret")));
+    let roots = outsiders.each_ref().map(root);
+    let alices = outsiders.each_ref().map(|it| it.basic("alice", "alice-secret"));
     for topic in ["orders", "table"] {
         until("the replicas are in sync", || {
             let in_sync = column(&roots[0].get(&format!("topics/{topic}/partitions")).body, "in_sync_replicas");
@@ -140,7 +143,8 @@ fn an_interface_without_a_login_serves_no_records_if_clients_need_one() {
     let users = initial_users(folder.path(), &[("alice", "alice-secret")]);
     let settings = ["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", &users];
     let broker = Broker::start(&folder.path().join("data"), &settings);
-    let (http, records) = (Http::to(&broker), json!({"records": [{}]}));
+    let http = Http::to(&broker);
+    let records = json!({"records": [{}]});
     assert_eq!(http.send("POST", "topics", &json!({"name": "t"})).status, 201);
     let reads = ["records", "tail", "timeline"]
         .map(|route| http.send("HEAD", &format!("topics/t/{route}"), &Value::Null).status);
@@ -160,8 +164,8 @@ fn producing(root: &Http) {
     let by_murmur2: Vec<i32> = (0..30).map(|n| partition_of_key(format!("k{n}").as_bytes(), 3)).collect();
     assert_eq!(column(&results, "partition"), by_murmur2, "{results}");
 
-    let (large, fitting) =
-        (json!({"key": "a", "value": "x".repeat(200)}), json!({"key": "b", "value": "x".repeat(80)}));
+    let large = json!({"key": "a", "value": "x".repeat(200)});
+    let fitting = json!({"key": "b", "value": "x".repeat(80)});
     let results = produce(root, "table", json!([{"key": "a"}, {}, large, fitting, fitting, {"partition": 1}]));
     assert_eq!(json!(column(&results, "offset")), json!([0, null, null, 1, 2, null]), "{results}");
     let errors = json!([null, "INVALID_RECORD", "MESSAGE_TOO_LARGE", null, null, "UNKNOWN_TOPIC_OR_PARTITION"]);

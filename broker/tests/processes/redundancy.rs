@@ -102,7 +102,8 @@ fn a_refill_and_a_decommission_wait_for_disk_space_and_say_so() {
     produce(&cluster, "first");
     let replicas = cluster.partitions(1, "t")[0]["replicas"].clone();
     let has = |id: &usize| replicas.as_array().expect("a list").contains(&json!(id));
-    let (spare, leader) = ((1..=4).find(|id| !has(id)).expect("a broker"), cluster.leader("t", 0, None));
+    let spare = (1..=4).find(|id| !has(id)).expect("a broker");
+    let leader = cluster.leader("t", 0, None);
     let wiped = (1..=4).find(|id| has(id) && *id != leader).expect("a follower");
     until("the cluster is finalized", || (status(cluster.broker(leader))["finalized"] == true).then_some(()));
     [spare, wiped].into_iter().for_each(|id| set_reserve(cluster.broker(id), id, 1 << 50));

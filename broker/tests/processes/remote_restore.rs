@@ -13,8 +13,8 @@ use crate::common::{Broker, commit, until};
 /// Leaves a committed record, an aborted one and a plain one in the store. Both markers come after them.
 async fn write_across_the_end(old: &Broker) {
     let address = old.address.to_string();
-    let (mut kept, mut lost) =
-        (Writer::connect(&address, "kept", false).await, Writer::connect(&address, "lost", true).await);
+    let mut kept = Writer::connect(&address, "kept", false).await;
+    let mut lost = Writer::connect(&address, "lost", true).await;
     kept.write().await;
     lost.write().await;
     for offset in [2, 3] {
@@ -36,7 +36,8 @@ async fn a_new_cluster_goes_on_with_the_records_and_groups_of_a_lost_one() {
     write_across_the_end(&old).await;
     assert_eq!(site.run(&old, "produce table --key-separator =", "a=1\nb=2\n").0, 0);
     await_tiered(&old, "table", 2);
-    let (mut numbers, table) = (site.records(&old, TOPIC), site.records(&old, "table"));
+    let mut numbers = site.records(&old, TOPIC);
+    let table = site.records(&old, "table");
     assert_eq!(numbers.pop().expect("the record that is not uploaded")["offset"], 3);
     commit(&mut old.connect(), "ahead", TOPIC, 0, 6);
     site.await_backup("old", "ahead");
@@ -113,7 +114,8 @@ fn users_return_only_with_the_key_and_only_an_administrator_restores() {
 
 #[test]
 fn refusals_and_findings_name_their_cause() {
-    let (site, line) = (Site::new(), "restore --from ./store --without-users");
+    let site = Site::new();
+    let line = "restore --from ./store --without-users";
     lose_secured_cluster(&site);
     // The cluster may have ended before its first sign of life, and then counts as one of an earlier release.
     site.shorten_watch("old");
@@ -124,7 +126,8 @@ fn refusals_and_findings_name_their_cause() {
         "the brokers have another store",
     );
     site.ends(&site.start("old.again", &[]), line, 5, "with another id");
-    let (other, new) = (site.start("other", &[]), site.start("new", &[]));
+    let other = site.start("other", &[]);
+    let new = site.start("new", &[]);
     create(&other, "t", 1, &[TIERED]);
     site.await_backup("other", "");
     site.ends(&other, line, 5, "topic t: the cluster has another topic of this name");
@@ -163,7 +166,8 @@ fn refusals_and_findings_name_their_cause() {
 #[test]
 fn a_promoted_topic_is_restored_and_a_mirror_only_by_its_name() {
     let site = Site::new();
-    let (source, old) = (site.start("source", &[]), site.start("old", &[]));
+    let source = site.start("source", &[]);
+    let old = site.start("old", &[]);
     for topic in ["moved", "mirrored"] {
         create(&source, topic, 1, &[]);
         assert_eq!(source.connect().produce(topic, 0, &["theirs"]), Ok(0));

@@ -16,7 +16,8 @@ fn a_log_that_found_no_descriptor_opens_once_the_limit_is_raised() {
     let broker = Broker::start(directory.path(), &[]);
     let mut client = broker.connect();
     assert_eq!(client.create_topic("before", 1, &[]), 0);
-    let (process, limit) = (Pid::from_raw(i32::try_from(broker.id()).expect("small")), getrlimit(Resource::Nofile));
+    let process = Pid::from_raw(i32::try_from(broker.id()).expect("small"));
+    let limit = getrlimit(Resource::Nofile);
     let before = prlimit(process, Resource::Nofile, Rlimit { current: Some(3), ..limit }).expect("a limit");
     let creating = std::thread::spawn(move || client.create_topic("t", 8, &[]));
     assert!(broker.logged("opens again by itself").contains("ulimit -n"));

@@ -74,7 +74,8 @@ fn assert_refused(root: &Path) {
 fn repair(root: &Path) -> Value {
     let before = contents(root);
     assert_eq!(offline("repair", root, &["--dry-run"]).0, 0);
-    let ((checked, _), (unconfirmed, plan)) = (offline("check", root, &[]), offline("repair", root, &[]));
+    let (checked, _) = offline("check", root, &[]);
+    let (unconfirmed, plan) = offline("repair", root, &[]);
     assert!(checked == 2 && unconfirmed == 5 && plan["repaired"] == false, "{plan}");
     assert!(contents(root) == before, "something has changed");
     let (code, report) = offline("repair", root, &["--accept-loss"]);
@@ -110,7 +111,8 @@ fn corrupt_records_are_named_and_given_up_and_their_segment_is_kept() {
         let at = position(bytes, "<1>") + 200;
         bytes[at] ^= 1;
     });
-    let (corrupt, said) = (fs::read(&segment).expect("read"), program().arg("repair").arg(root.path()).output());
+    let corrupt = fs::read(&segment).expect("read");
+    let said = program().arg("repair").arg(root.path()).output();
     let said = String::from_utf8(said.expect("it runs").stdout).expect("text");
     assert!(said.contains("loss: orders-0: offsets 1 to 1"), "{said}");
     let report = repair(root.path());
@@ -195,11 +197,12 @@ fn an_uploaded_log_without_a_segment_and_without_notes_is_not_corrupt() {
 
 #[test]
 fn the_id_of_a_lost_schema_is_not_given_again() {
-    let (root, settings) = (tempdir().expect("a directory"), ["schema.registry.enable=true"]);
+    let root = tempdir().expect("a directory");
+    let settings = ["schema.registry.enable=true"];
     let register = |broker: &Broker, name: &str| {
         let schema = json!({"type": "record", "name": name, "doc": "x".repeat(200), "fields": []});
-        let (path, body) =
-            (format!("/registry/subjects/{name}/versions"), json!({"schema": schema.to_string()}).to_string());
+        let path = format!("/registry/subjects/{name}/versions");
+        let body = json!({"schema": schema.to_string()}).to_string();
         until("an id", || broker.json("POST", &path, &body).1["id"].as_i64())
     };
     let broker = Broker::start(root.path(), &settings);
@@ -266,7 +269,8 @@ fn no_producer_id_is_given_again_after_a_repair() {
         until("an id", || Some(broker.connect().call(&request, 4).producer_id.0).filter(|id| *id >= 0))
     };
     for keeps_front in [true, false] {
-        let (root, mut ids) = (stopped(&["orders"], |_| {}), BTreeSet::new());
+        let root = stopped(&["orders"], |_| {});
+        let mut ids = BTreeSet::new();
         let journal = only(&root.path().join("metadata"), "journal");
         let front = if keeps_front { fs::read(&journal).expect("read") } else { Vec::new() };
         let mut start_thrice = || {
@@ -424,7 +428,8 @@ fn set_aside_records_of_a_compacted_topic_are_printed_only_on_request() {
         let partition = segment.parent().and_then(Path::file_name).expect("a folder").display();
         let file = root.path().join(format!("set-aside/{partition}.0.1.1.log"));
         fs::create_dir(root.path().join("set-aside")).and_then(|()| fs::copy(&segment, &file)).expect("copied");
-        let (shell, line) = (Shell(String::new()), format!("restore print {}", file.display()));
+        let shell = Shell(String::new());
+        let line = format!("restore print {}", file.display());
         assert_eq!(shell.run(&line, code).contains("\"old\""), code == 0);
         assert!(shell.run(&format!("{line} --accept-overwrite"), 0).contains("\"old\""));
     }

@@ -41,7 +41,8 @@ async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_sta
     old.kill();
     site.shorten_watch("old");
 
-    let (new, point) = (site.start("new", &["remote.sweep.interval.ms=50"]), point["path"].as_str());
+    let new = site.start("new", &["remote.sweep.interval.ms=50"]);
+    let point = point["path"].as_str();
     let line = format!("restore --from ./store --take-over --point {}", point.expect("a point"));
     let preview = site.ends(&new, &format!("{line} --dry-run"), 0, "with --latest: later");
     assert!(preview.contains("verified, chosen") && preview.contains("filled them: plain"), "{preview}");
@@ -110,7 +111,8 @@ fn a_check_fails_on_a_corrupt_point_and_on_a_mistyped_store() {
 #[test]
 fn a_point_in_the_data_directory_is_called_no_backup() {
     let site = Site::new();
-    let (own, other) = (Broker::start(&site.path("own"), &[RARELY]), site.start("other", &[RARELY]));
+    let own = Broker::start(&site.path("own"), &[RARELY]);
+    let other = site.start("other", &[RARELY]);
     let is_local = |broker| site.ok(broker, "backup list").contains("is lost with it");
     assert_eq!([&own, &other].map(is_local), [true, false]);
 }
@@ -122,7 +124,8 @@ fn a_restore_ends_only_with_a_point_or_by_a_flag() {
     create(&old, "t", 1, &[TIERED]);
     site.ok(&old, "backup create");
     old.kill();
-    let (obstacle, new) = (site.forbid_points(), site.start("old", &[RARELY]));
+    let obstacle = site.forbid_points();
+    let new = site.start("old", &[RARELY]);
     let (code, output) = site.run(&new, "restore --from ./store --cluster lost --wait 1", "");
     assert!(code != 0 && output.contains("Run the command again"), "{code}: {output}");
     drop(obstacle);
@@ -144,7 +147,8 @@ fn no_schema_id_and_no_token_repeats_in_any_restore_of_a_point() {
         site.ok(broker, &format!("lock {lock} --acquire --ttl 5min")).trim().parse().expect("a token")
     };
     let old = site.start("old", &[RARELY, REGISTRY]);
-    let (saved, held) = (register(&old, 1), acquire(&old, "held"));
+    let saved = register(&old, 1);
+    let held = acquire(&old, "held");
     let found: Value = serde_json::from_str(&site.ok(&old, "backup create --json")).expect("JSON");
     let mut last = (register(&old, 2), acquire(&old, "other"));
     old.kill();
@@ -209,10 +213,8 @@ fn the_commands_name_what_a_restore_lacks_and_clean_finds_later_keys() {
     old.kill();
     site.shorten_watch("old");
 
-    let (new, line) = (
-        site.start("new", &[RARELY]),
-        format!("restore --from ./store --take-over --point {}", point.as_str().expect("a path")),
-    );
+    let new = site.start("new", &[RARELY]);
+    let line = format!("restore --from ./store --take-over --point {}", point.as_str().expect("a path"));
     site.ends(&new, &format!("{line} --topic table --dry-run"), 0, "the schemas are left out");
     site.ends(&new, &line, 0, "and restored: gone");
     site.ends(&new, "remote clean ./store --yes", 0, "unexplained objects: 0");
@@ -233,7 +235,8 @@ fn a_point_of_unknown_age_is_an_alarm_after_a_restart() {
     site.ok(&old, "backup create");
     old.kill();
     std::fs::remove_dir_all(site.path("store/old/points")).expect("removed");
-    let (_obstacle, old) = (site.forbid_points(), site.start("old", &[]));
+    let _obstacle = site.forbid_points();
+    let old = site.start("old", &[]);
     until("the alarm", || old.http("GET", "/api/v1/cluster/health", "").1.contains("point is unknown").then_some(()));
     assert!(old.metric("millrace_restore_point_age_seconds") > old.metric("millrace_restore_point_max_age_seconds"));
 }

@@ -66,7 +66,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 fn a_second_run_keeps_every_secret_and_renews_only_when_asked() {
     let secured = Secured::new();
     let kept = ["authority.pem", "cluster.key", "users.json", "clients/admin.properties"];
-    let (before, first) = (kept.map(|name| secured.read(name)), secured.read("brokers/localhost/broker.pem"));
+    let before = kept.map(|name| secured.read(name));
+    let first = secured.read("brokers/localhost/broker.pem");
     let said = succeeded(&secured.run(&["--broker", "B2.example:9092,10.0.0.2", "--client", "app"]));
     assert!(said.contains("ssl.ca.location=") && said.contains("sasl.jaas.config="), "{said}");
     assert!(!said.contains(&secured.password()), "{said}");
@@ -91,7 +92,8 @@ fn a_second_run_keeps_every_secret_and_renews_only_when_asked() {
 
 #[test]
 fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
-    let (secured, data) = (Secured::new(), tempfile::tempdir().expect("a directory"));
+    let secured = Secured::new();
+    let data = tempfile::tempdir().expect("a directory");
     let wrong = command(data.path(), &[&format!("security.dir={}", secured.path(""))]).output().expect("it runs");
     assert!(failed(&wrong).contains("own folder in brokers/"));
     let mut serve = command(data.path(), &["log.level=trace", "log.segment.initial.bytes=65536"]);
@@ -119,7 +121,8 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     assert!(refusal.contains("User:alice") && refusal.contains("ALTER"), "{refusal}");
     let key = secured.read("brokers/localhost/broker.pem");
     let key = key.lines().skip_while(|line| !line.contains("PRIVATE KEY")).nth(1).expect("a key");
-    let (password, cluster_key) = (secured.password(), secured.read("cluster.key"));
+    let password = secured.password();
+    let cluster_key = secured.read("cluster.key");
     let secrets = [password.as_str(), added["password"].as_str().expect("a password"), cluster_key.trim(), key];
     let mut texts = vec![broker.banner.join("\n"), broker.log().join("\n")];
     let join = until("the banner ends", || broker.later_output().into_iter().find(|line| line.contains("--join")));
@@ -155,10 +158,12 @@ fn roll(cluster: &mut Joined, secured: &Secured, progress: &Progress, settings: 
 
 #[test]
 fn a_running_cluster_is_secured_broker_by_broker_and_loses_no_record() {
-    let (secured, mut cluster) = (Secured::new(), Joined::start(3, &["auto.create.topics.enable=false"]));
+    let secured = Secured::new();
+    let mut cluster = Joined::start(3, &["auto.create.topics.enable=false"]);
     let open: Vec<String> = cluster.bootstrap().split(',').map(str::to_owned).collect();
     let closed = [(); 3].map(|()| lasting_address());
-    let (old, new) = (open.join(","), closed.join(","));
+    let old = open.join(",");
+    let new = closed.join(",");
     let create = format!("topic create {TOPIC} --partitions {PARTITIONS} --replication-factor 3");
     succeeded(&program().args(create.split(' ')).args(["--bootstrap", &old]).output().expect("it runs"));
 

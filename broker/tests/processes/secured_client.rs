@@ -22,7 +22,8 @@ struct Secured {
 
 impl Secured {
     fn start(more: &[&str]) -> Self {
-        let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ca"));
+        let folder = tempdir().expect("a folder");
+        let ca = Ca::new("ca");
         ca.write(&folder.path().join("ca.pem"));
         let keystore = format!("ssl.keystore.location={}", ca.server().write(&folder.path().join("b.pem")).display());
         let users = initial_users(folder.path(), &[("root", "root-secret"), ("alice", "alice-secret")]);

@@ -222,7 +222,8 @@ fn an_invalid_configuration_ends_the_start_with_one_line() {
 #[test]
 fn an_invalid_cluster_file_ends_the_start_with_one_line() {
     let root = tempdir().expect("a directory");
-    let (file, data) = (root.path().join("cluster.toml"), root.path().join("data"));
+    let file = root.path().join("cluster.toml");
+    let data = root.path().join("data");
     let brokers = "cluster_id = \"x\"\n[[brokers]]\nid = 1\npeer = \"127.0.0.1:21990\"\n";
     std::fs::write(&file, brokers).expect("written");
     let name = file.display().to_string();
@@ -249,7 +250,8 @@ fn a_directory_without_its_identity_is_rejected_and_not_changed() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &[]);
     assert!(broker.stop().success());
-    let (file, aside) = (directory.path().join("directory.json"), directory.path().join("aside.json"));
+    let file = directory.path().join("directory.json");
+    let aside = directory.path().join("aside.json");
     std::fs::rename(&file, &aside).expect("renamed");
     let error = refused(command(directory.path(), &[]));
     assert!(error.contains("directory.json is missing") && error.contains("from a copy"), "{error}");

@@ -30,7 +30,8 @@ const RELEASE: i8 = 2;
 /// Opens a share session on the leader of `partition`, and fetches one batch. Accepts its first offset and releases the
 /// others. Returns that offset if the broker has confirmed it.
 fn accept_one(leader: &mut Client, topic: Uuid, partition: i32) -> Option<i64> {
-    let (group, member) = (Some(GroupId(text("g"))), Some(text("m")));
+    let group = Some(GroupId(text("g")));
+    let member = Some(text("m"));
     let wanted = vec![FetchPartition::default().with_partition_index(partition)];
     let fetch = ShareFetchRequest::default().with_group_id(group.clone()).with_member_id(member.clone());
     let fetch = fetch.with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(wanted)]);

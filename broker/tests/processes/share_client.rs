@@ -33,7 +33,8 @@ async fn produce(producer: &Producer, values: &[&'static str]) {
 
 async fn member(address: &str, mode: AcknowledgementMode) -> ShareConsumer {
     let mut config = ShareConfig::new(address, "g");
-    (config.acknowledgement_mode, config.fetch_max_wait) = (mode, Duration::from_millis(50));
+    config.acknowledgement_mode = mode;
+    config.fetch_max_wait = Duration::from_millis(50);
     let consumer = ShareConsumer::connect(config).await.expect("connected");
     consumer.subscribe(&["jobs"]).expect("subscribed");
     consumer

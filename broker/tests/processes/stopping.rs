@@ -86,8 +86,10 @@ fn a_healed_broker_does_not_take_the_place_of_its_successor() {
 
 #[test]
 fn systemd_learns_of_the_readiness_and_a_flag_that_overrides_the_file_says_so() {
-    let (joined, folder) = (Joined::places(1, &[]), tempfile::tempdir().expect("a directory"));
-    let (socket, file) = (folder.path().join("notify"), folder.path().join("millrace.toml"));
+    let joined = Joined::places(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let socket = folder.path().join("notify");
+    let file = folder.path().join("millrace.toml");
     std::fs::write(&file, "[log]\ndir = \"large-disk\"\n").expect("written");
     let notifications = UnixDatagram::bind(&socket).expect("bound");
     notifications.set_read_timeout(Some(Duration::from_secs(60))).expect("set");

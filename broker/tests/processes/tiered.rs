@@ -51,7 +51,8 @@ fn records_outlive_the_local_disks_and_a_new_replica_begins_at_the_tail() {
     let url = format!("remote.store.url={}", store.path().display());
     let mut cluster =
         Cluster::start(3, &[SharedTopic { name: TOPIC, partitions: 1, configs: CONFIGS }], &[&url, OFTEN]);
-    let (first, mut written) = (cluster.leader(TOPIC, 0, None), Vec::new());
+    let first = cluster.leader(TOPIC, 0, None);
+    let mut written = Vec::new();
     fill(cluster.broker(first), &mut written);
     reads_back(cluster.broker(first), &written);
     for id in 1..=3 {
@@ -81,7 +82,8 @@ fn records_outlive_the_local_disks_and_a_new_replica_begins_at_the_tail() {
 #[test]
 fn a_lone_broker_needs_only_the_key_of_the_topic() {
     let directory = tempfile::tempdir().expect("created");
-    let (broker, store) = (Broker::start(directory.path(), &[OFTEN]), directory.path().join("remote"));
+    let broker = Broker::start(directory.path(), &[OFTEN]);
+    let store = directory.path().join("remote");
     assert_eq!(broker.connect().create_topic("local", 1, &[]), 0);
     assert!(!store.exists() && broker.metric("millrace_store_calls_total") == 0.0);
 
@@ -112,7 +114,8 @@ fn corrupt(path: &Path, word: &[u8]) -> usize {
 
 #[test]
 fn the_store_repairs_the_active_segments_of_a_lone_broker() {
-    let (site, rarely) = (Site::new(), ["remote.backup.interval.ms=1h"]);
+    let site = Site::new();
+    let rarely = ["remote.backup.interval.ms=1h"];
     let broker = site.start("old", &rarely);
     create(&broker, TOPIC, 1, &[TIERED]);
     for value in ["first", "precious", "last"] {

@@ -30,7 +30,8 @@ fn objects(path: &Path, id: &str) -> usize {
 #[test]
 fn a_lone_broker_keeps_its_records_beside_a_wrong_store_and_purges_the_right_one() {
     let [data, wrong] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let (store, broker) = (data.path().join("remote"), Broker::start(data.path(), &[]));
+    let store = data.path().join("remote");
+    let broker = Broker::start(data.path(), &[]);
     assert_eq!(broker.connect().create_topic("t", 1, &[TIERED[0], ("local.retention.ms", "-1")]), 40);
     assert!(!store.exists());
     assert_eq!(broker.connect().create_topic("t", 1, TIERED), 0);

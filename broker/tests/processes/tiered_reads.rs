@@ -34,7 +34,8 @@ fn searches_the_timeline_the_lag_and_consume_reach_into_the_store() {
         assert_eq!(client.create_topic(topic, 1, CONFIGS), 0);
         client.await_leaders(topic);
         for offset in 0..12 {
-            let (key, batch) = (format!("k{}", offset % 5), BatchBuilder::new(first + offset * HOUR, Codec::None));
+            let key = format!("k{}", offset % 5);
+            let batch = BatchBuilder::new(first + offset * HOUR, Codec::None);
             let mut request = produce_request(topic, 0, &["replaced"], -1);
             request.topic_data[0].partition_data[0].records =
                 batch.push(Some(key.as_bytes()), Some(&[b'v'; 20_000])).build().ok();

@@ -89,7 +89,8 @@ fn rest(mut stream: impl Read) -> Vec<u8> {
 
 #[test]
 fn megabytes_pass_in_both_directions_although_the_client_reads_late() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     ca.server().write(&folder.path().join("broker.pem"));
     let mut secured = Secured::start(folder.path(), "SSL", &[]);
     let mut plain = secured.broker.connect();
@@ -126,7 +127,9 @@ fn megabytes_pass_in_both_directions_although_the_client_reads_late() {
 
 #[test]
 fn each_refusal_reaches_the_client_the_log_the_metrics_and_the_audit_log() {
-    let (folder, ca, other) = (tempdir().expect("a folder"), Ca::new("ours"), Ca::new("other"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
+    let other = Ca::new("other");
     ca.server().write(&folder.path().join("broker.pem"));
     ca.write(&folder.path().join("ca.pem"));
     let settings = [
@@ -169,7 +172,8 @@ fn each_refusal_reaches_the_client_the_log_the_metrics_and_the_audit_log() {
 
 #[test]
 fn no_byte_follows_a_fatal_alert_of_the_client_and_the_log_names_it() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     ca.server().write(&folder.path().join("broker.pem"));
     let secured = Secured::start(folder.path(), "SSL", &[]);
     for version in [&TLS12, &TLS13] {
@@ -190,7 +194,8 @@ fn no_byte_follows_a_fatal_alert_of_the_client_and_the_log_names_it() {
 
 #[test]
 fn an_expired_certificate_is_reported_and_replaced_without_a_restart() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     let keystore = ca.expired("broker").write(&folder.path().join("broker.pem"));
     let secured = Secured::start(folder.path(), "SSL", &[]);
     assert!(secured.broker.logged("a certificate has expired").contains("ERROR"));
@@ -242,7 +247,8 @@ fn crowd() -> usize {
 
 #[test]
 fn stalled_handshakes_and_a_huge_frame_neither_take_memory_nor_lock_clients_out() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     let settings = ["connection.authentication.timeout.ms=600000", "max.unauthenticated.connections.per.ip=200"];
     let mut secured = with_login(folder.path(), "SASL_SSL", &ca, &settings);
     let mut hello = Vec::new();
@@ -269,7 +275,8 @@ fn stalled_handshakes_and_a_huge_frame_neither_take_memory_nor_lock_clients_out(
 
 #[test]
 fn unauthenticated_clients_are_bounded_in_memory_and_requests_apart_from_known_clients() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     let secured = with_login(folder.path(), "SASL_PLAINTEXT", &ca, &["connection.authentication.timeout.ms=600000"]);
     let most = [&524_288_u32.to_be_bytes()[..], &vec![0; 524_000]].concat();
     let begin = |_| {
@@ -290,10 +297,12 @@ fn unauthenticated_clients_are_bounded_in_memory_and_requests_apart_from_known_c
 
 #[test]
 fn a_client_that_does_not_finish_in_time_is_closed() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     ca.server().write(&folder.path().join("broker.pem"));
     let secured = Secured::start(folder.path(), "SASL_SSL", &["connection.authentication.timeout.ms=300"]);
-    let (silent, mut without_login) = (secured.raw(), secured.connect(ca.client_config(None)));
+    let silent = secured.raw();
+    let mut without_login = secured.connect(ca.client_config(None));
     rest(&mut without_login.0);
     rest(silent);
     assert_eq!(secured.metric(&["unauthenticated_closed_total", "timeout"]), 2.0);

@@ -37,15 +37,19 @@ async fn a_deleted_topic_returns_while_its_producer_and_its_group_run() {
     let store = site.store();
     let own = [store.as_str(), RARELY, "offsets.topic.num.partitions=1", "auto.create.topics.enable=false"];
     let cluster = Cluster::start(3, &[SharedTopic { name: "t", partitions: 1, configs: &[TIERED] }], &own);
-    let (bootstrap, admin) = (cluster.bootstrap(), cluster.broker(3).admin);
+    let bootstrap = cluster.bootstrap();
+    let admin = cluster.broker(3).admin;
     // The clients go on while a command blocks.
     let run = async |line: &str, code: i32| {
-        let (shell, line) = (Shell(bootstrap.clone()), line.to_owned());
+        let shell = Shell(bootstrap.clone());
+        let line = line.to_owned();
         tokio::task::spawn_blocking(move || shell.run(&line, code)).await.expect("the expected exit code")
     };
     let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.expect("connected");
     let mut config = ConsumerConfig::new(&bootstrap);
-    (config.group_id, config.auto_commit, config.offset_reset) = (Some("g".into()), false, OffsetReset::Earliest);
+    config.group_id = Some("g".into());
+    config.auto_commit = false;
+    config.offset_reset = OffsetReset::Earliest;
     let consumer = Consumer::connect(config).await.expect("connected");
     consumer.subscribe(&["t"]).expect("subscribed");
     let pass = async |value: &'static str, offset: i64| {
@@ -115,7 +119,8 @@ fn an_undo_needs_rights_on_its_topics_and_none_on_the_cluster() {
     let site = Site::new();
     let settings = settings(&site.0, "SASL_PLAINTEXT");
     let broker = with_records(&site, &settings.iter().map(String::as_str).collect::<Vec<_>>());
-    let (root, alice) = (root(&Http::to(&broker)), Http::to(&broker).basic("alice", "alice-secret"));
+    let root = root(&Http::to(&broker));
+    let alice = Http::to(&broker).basic("alice", "alice-secret");
     assert_eq!(root.send("POST", "restore-points", &json!({"name": "first"})).status, 200);
     until("the point", || (root.get("restore-points/first").status == 200).then_some(()));
     let deleted = root.send("DELETE", "topics/t", &Value::Null);

@@ -84,7 +84,8 @@ fn changes(path: PathBuf) -> Vec<(PathBuf, SystemTime)> {
 fn a_restore_neither_puts_nor_deletes_in_its_source() {
     let site = Site::new();
     with_point(&site, &["t"], &[]).kill();
-    let (before, new) = (changes(site.path("store")), Broker::start(&site.path("elsewhere"), &[]));
+    let before = changes(site.path("store"));
+    let new = Broker::start(&site.path("elsewhere"), &[]);
     site.ok(&new, "restore --from ./store --dry-run");
     site.ok(&new, "restore --from ./store");
     assert_eq!(site.records(&new, "t").len(), 2);
@@ -142,7 +143,8 @@ fn a_restore_warns_if_retention_deletes_a_part_of_a_partition() {
         assert_eq!(site.run(&old, produce, &"a".repeat(5_000)).0, 0);
         site.ok(&old, "backup create");
     }
-    let (new, line) = (Broker::start(&site.path("elsewhere"), &[]), "restore --from ./store --dry-run");
+    let new = Broker::start(&site.path("elsewhere"), &[]);
+    let line = "restore --from ./store --dry-run";
     assert!(!site.ok(&new, line).contains("retention will delete"));
     site.ends(&new, &format!("{line} --config retention.ms=86400000"), 0, "retention will delete");
 }

@@ -22,7 +22,8 @@ fn acl_count(broker: &Broker) -> usize {
 
 #[test]
 fn a_new_broker_has_its_initial_users_when_it_is_ready_and_ignores_a_later_file() {
-    let (folder, data) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let data = tempfile::tempdir().expect("a folder");
     for name in ["first", "second"] {
         let broker = Broker::start(data.path(), &[&initial_users(folder.path(), &[(name, "password")])]);
         assert_eq!(users(&broker), ["first"]);

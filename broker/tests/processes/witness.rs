@@ -86,7 +86,8 @@ fn a_replica_without_all_acknowledged_records_does_not_lead() {
     until("the two brokers can reach each other", || {
         (cluster.reaches(stale, WITNESS) && cluster.reaches(WITNESS, stale)).then_some(())
     });
-    let (watched, mut client) = (Instant::now(), cluster.broker(stale).connect());
+    let watched = Instant::now();
+    let mut client = cluster.broker(stale).connect();
     while watched.elapsed() < WATCHED {
         assert_eq!(client.produce(TOPIC, 0, &["lost"]), Err(6), "NOT_LEADER_OR_FOLLOWER");
     }

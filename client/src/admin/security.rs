@@ -53,7 +53,8 @@ impl Admin {
         if password.expose().is_empty() || password.expose().contains('\0') {
             return Err(ClientError::config("the password must not be empty or contain a zero byte"));
         }
-        let (password, credentials) = (password.clone(), credentials.to_vec());
+        let password = password.clone();
+        let credentials = credentials.to_vec();
         let salt_len = if credentials.len() > 1 { ScramMechanism::PAIRED_SALT_LEN } else { 32 };
         let stretch = move || {
             credentials.iter().map(|it| Ok(Change::set(*it, &password, entropy()?[..salt_len].to_vec()))).collect()

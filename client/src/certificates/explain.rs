@@ -131,7 +131,8 @@ pub fn certificate_fault(owner: &str, error: &CertificateError) -> String {
             format!("becomes valid only in {}; check the clocks", span(*time, *not_before))
         }
         E::NotValidForNameContext { expected, presented } => {
-            let (host, names) = (expected.to_str(), presented.iter().filter_map(|name| host_in(name)));
+            let host = expected.to_str();
+            let names = presented.iter().filter_map(|name| host_in(name));
             match printable(&names.collect::<Vec<_>>().join(", ")).as_str() {
                 "" => {
                     let kind = if host.parse::<std::net::IpAddr>().is_ok() { "IP" } else { "DNS" };
@@ -187,7 +188,8 @@ pub fn tls_fault(other: &str, error: &Error) -> String {
 /// Turns the name of a variant of rustls, such as `NoCipherSuitesInCommon`, into words. rustls has no texts for them.
 #[must_use]
 pub fn in_words(variant: &impl Debug) -> String {
-    let (mut words, mut is_in_word) = (String::new(), false);
+    let mut words = String::new();
+    let mut is_in_word = false;
     for letter in format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric) {
         if letter.is_ascii_uppercase() && is_in_word {
             words.push(' ');

@@ -24,7 +24,9 @@ pub(super) fn entries(file: &[u8]) -> Option<Vec<Entry<'_>>> {
 }
 
 fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
-    let (tag, _alias, _date) = (number(rest, 4)?, field(rest, 2)?, rest.split_off(..8)?);
+    let tag = number(rest, 4)?;
+    let _alias = field(rest, 2)?;
+    let _date = rest.split_off(..8)?;
     let (encrypted_key, count) = match tag {
         1 => (Some(field(rest, 4)?), number(rest, 4)?),
         2 => (None, 1),
@@ -59,7 +61,8 @@ pub(super) fn decrypt(encrypted_key: &[u8], password: &str) -> Option<Secret<Vec
     let (_, info) = parse_der(encrypted_key).ok()?;
     let (salt, rest) = info.as_sequence().ok()?.get(1)?.as_slice().ok()?.split_at_checked(SHA1_OUTPUT_LEN)?;
     let (body, sum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>()?;
-    let (mut key, mut block) = (Vec::<u8>::with_capacity(body.len()), hash(password, &[salt]));
+    let mut key = Vec::<u8>::with_capacity(body.len());
+    let mut block = hash(password, &[salt]);
     for chunk in body.chunks(SHA1_OUTPUT_LEN) {
         key.extend(chunk.iter().zip(block.as_ref()).map(|(byte, mask)| byte ^ mask));
         block = hash(password, &[block.as_ref()]);

@@ -47,7 +47,8 @@ impl<'a> Leaf<'a> {
 
     /// Returns the algorithms with which webpki must verify the chain of the copy.
     pub(super) fn algorithms(&self) -> Vec<OnOriginal<'_>> {
-        let (copy, original) = (self.signed_in_copy.as_slice(), self.fields.tbs_certificate.as_ref());
+        let copy = self.signed_in_copy.as_slice();
+        let original = self.fields.tbs_certificate.as_ref();
         ALGORITHMS.all.iter().map(|algorithm| OnOriginal { algorithm: *algorithm, copy, original }).collect()
     }
 }

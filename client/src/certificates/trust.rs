@@ -111,7 +111,8 @@ pub(super) fn may_issue(fields: &X509Certificate<'_>) -> bool {
 /// Checks the validity and the purpose of a pinned certificate. Its signature adds nothing, so any algorithm will do.
 fn check_pinned(fields: &X509Certificate<'_>, time: UnixTime, role: Role) -> Result<(), CertificateError> {
     let unix = |at: ASN1Time| UnixTime::since_unix_epoch(Duration::from_secs(at.timestamp().try_into().unwrap_or(0)));
-    let (not_before, not_after) = (unix(fields.validity().not_before), unix(fields.validity().not_after));
+    let not_before = unix(fields.validity().not_before);
+    let not_after = unix(fields.validity().not_after);
     let purposes = fields.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?.map(|found| found.value);
     if time < not_before {
         Err(CertificateError::NotValidYetContext { time, not_before })

@@ -31,7 +31,8 @@ pub struct RunConfig {
 
 impl Default for RunConfig {
     fn default() -> Self {
-        let (backoff, backoff_max) = (Duration::from_millis(100), Duration::from_secs(10));
+        let backoff = Duration::from_millis(100);
+        let backoff_max = Duration::from_secs(10);
         Self { concurrency: 16, order: None, attempts: None, backoff, backoff_max, timeout: None }
     }
 }

@@ -105,7 +105,8 @@ impl Consumer {
 
 impl Run {
     async fn run(self, limit: Duration) -> Result<()> {
-        let (host, deadline) = (&self.consumer.host, Instant::now() + limit);
+        let host = &self.consumer.host;
+        let deadline = Instant::now() + limit;
         let late = |_| Err(ClientError::timeout("giving up the partitions", self.consumer.obstacle()));
         let mut turn = None;
         let handed_over = timeout_at(deadline, async {

@@ -63,9 +63,12 @@ impl LatestValues {
 
     pub(super) async fn start(mut client: Secured<ConsumerConfig>, topic: &str, max_bytes: usize) -> Result<Self> {
         let config = &mut client.config;
-        (config.group_id, config.offset_reset, config.allow_auto_create_topics) = (None, OffsetReset::Earliest, false);
+        config.group_id = None;
+        config.offset_reset = OffsetReset::Earliest;
+        config.allow_auto_create_topics = false;
         config.isolation = Isolation::ReadCommitted;
-        let (consumer, topic) = (client.connect().await?, Arc::from(topic));
+        let consumer = client.connect().await?;
+        let topic = Arc::from(topic);
         let found = tokio::time::timeout(consumer.api_timeout, find_topic(&consumer, &topic)).await;
         let topic_id =
             found.map_err(|_| ClientError::timeout("waiting for the topic's metadata", consumer.obstacle()))??;

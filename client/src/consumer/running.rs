@@ -87,7 +87,8 @@ impl Source<ConsumerRecord> for Lender {
             drop(front);
             std::panic::resume_unwind(panic);
         }
-        let (now, was_polling) = (front.now, front.core.is_all_processed());
+        let now = front.now;
+        let was_polling = front.core.is_all_processed();
         let is_calling = front.is_calling && !front.is_closing;
         front.core.review_loans(loans, scheduler);
         if !is_calling {

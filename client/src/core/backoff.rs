@@ -40,7 +40,8 @@ mod tests {
     #[test]
     fn the_backoff_doubles_up_to_its_limit() {
         let mut random = Random::new(1);
-        let (first, longest) = (Duration::from_millis(100), Duration::from_secs(1));
+        let first = Duration::from_millis(100);
+        let longest = Duration::from_secs(1);
         for (attempt, expected) in [(0, 100), (1, 200), (2, 400), (3, 800), (4, 1000), (40, 1000)] {
             let pause = random.backoff(first, longest, attempt).as_millis();
             assert!(pause >= expected * 4 / 5 && pause <= expected * 6 / 5, "{attempt}: {pause}");

@@ -117,7 +117,8 @@ impl Calls {
             }
             _ => {}
         }
-        let (first, longest) = (first_backoff(&cluster.config, &error), cluster.config.retry_backoff_max);
+        let first = first_backoff(&cluster.config, &error);
+        let longest = cluster.config.retry_backoff_max;
         call.retry_at = now.after(cluster.random.backoff(first, longest, call.attempts));
         call.attempts = call.attempts.saturating_add(1);
         call.last_error = Some(error);

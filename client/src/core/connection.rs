@@ -254,7 +254,9 @@ impl Connection {
         let waits = waits(&request);
         let bytes = encode_request(request, version, correlation_id, &self.client_id)?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let (request, sent, timeout) = (id, now, deadline.since(now));
+        let request = id;
+        let sent = now;
+        let timeout = deadline.since(now);
         self.in_flight.push_back(InFlight {
             correlation_id,
             api,
@@ -348,7 +350,8 @@ impl Connection {
             && !found.is_empty()
             && found != &**expected
         {
-            let (address, expected) = (Arc::clone(&self.address), Arc::clone(expected));
+            let address = Arc::clone(&self.address);
+            let expected = Arc::clone(expected);
             return Err(ClientError::OtherCluster { address, expected, found: Arc::from(found) });
         }
         if let State::Identifying(versions) = &mut self.state {

@@ -71,7 +71,8 @@ mod tests {
     use super::*;
 
     fn record(offset: i64, key: Option<&'static str>, value: Option<&'static str>) -> ConsumerRecord {
-        let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
+        let key = key.map(Bytes::from);
+        let value = value.map(Bytes::from);
         ConsumerRecord {
             topic: "t".into(),
             partition: 0,
@@ -87,7 +88,9 @@ mod tests {
     #[test]
     fn only_the_last_value_of_each_live_key_remains_and_counts_as_memory() {
         let mut snapshot = Snapshot::new(3 * (ENTRY_BYTES + 2));
-        let (a, b, c) = (Some("a"), Some("b"), Some("c"));
+        let a = Some("a");
+        let b = Some("b");
+        let c = Some("c");
         let writes = [(a, Some("1")), (b, Some("2")), (c, Some("3")), (None, Some("4")), (a, Some("5")), (c, None)];
         for (offset, (key, value)) in (0..).zip(writes) {
             snapshot.apply(record(offset, key, value)).expect("three keys fit");

@@ -287,7 +287,8 @@ impl Lookup {
         match row {
             Err(error) if error.is_retriable() => {
                 cluster.metadata.invalidate();
-                let (first, longest) = (cluster.config.retry_backoff, cluster.config.retry_backoff_max);
+                let first = cluster.config.retry_backoff;
+                let longest = cluster.config.retry_backoff_max;
                 item.retry_at = now.after(cluster.random.backoff(first, longest, item.attempts));
                 item.attempts = item.attempts.saturating_add(1);
                 item.last_error = Some(error);

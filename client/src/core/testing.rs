@@ -219,7 +219,8 @@ impl Net {
 
 fn read(connection: ConnectionId, port: u16, mut frame: Bytes) -> Sent {
     let _length = frame.split_to(4);
-    let (api, version) = (i16::from_be_bytes([frame[0], frame[1]]), i16::from_be_bytes([frame[2], frame[3]]));
+    let api = i16::from_be_bytes([frame[0], frame[1]]);
+    let version = i16::from_be_bytes([frame[2], frame[3]]);
     let api = ApiKey::try_from(api).expect("known");
     let header = RequestHeader::decode(&mut frame, api.request_header_version(version)).expect("header");
     let request = RequestKind::decode(api, &mut frame, version).expect("body");

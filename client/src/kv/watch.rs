@@ -44,7 +44,8 @@ impl Change {
     /// Reads a record of a store; `None` if it has no key.
     #[must_use]
     pub fn of_record(record: ConsumerRecord) -> Option<Self> {
-        let (key, revision) = (record.key?, record.offset);
+        let key = record.key?;
+        let revision = record.offset;
         let headers = record.headers.iter().map(|header| (Some(header.key.as_bytes()), header.value.as_deref()));
         let conditions = Conditions::of_parts(Some(&key), record.value.as_deref(), headers);
         let token = conditions.unwrap_or_default().token(Some(&key), revision);
@@ -104,7 +105,8 @@ impl Store {
     /// # Errors
     /// The errors of that function.
     pub async fn watch_prefix(&self, prefix: impl Into<Bytes>, from: Offset) -> Result<Watch> {
-        let (prefix, mut page) = (prefix.into(), self.summary().await?);
+        let prefix = prefix.into();
+        let mut page = self.summary().await?;
         if from == 0 && page.complete_from > 0 {
             page = self.list(prefix.clone()).await?;
         }
@@ -228,7 +230,8 @@ impl Observer {
     pub async fn next(&mut self) -> Result<Option<Holder>> {
         while self.is_reported {
             let holder = Holder::after(self.watch.next().await?);
-            (self.is_reported, self.holder) = (holder == self.holder, holder);
+            self.is_reported = holder == self.holder;
+            self.holder = holder;
         }
         self.is_reported = true;
         Ok(self.holder.clone())
@@ -247,7 +250,9 @@ mod tests {
         let token = |(lease, fence): (&'static str, &'static str)| {
             let headers = [(LEASE_MS, lease), (FENCE, fence)];
             let headers = headers.map(|(name, value)| Header { key: name.into(), value: Some(value.into()) }).into();
-            let (topic, key, value) = ("t".into(), Some("job".into()), Some("me".into()));
+            let topic = "t".into();
+            let key = Some("job".into());
+            let value = Some("me".into());
             let record =
                 ConsumerRecord { topic, partition: 0, offset: 7, leader_epoch: 0, timestamp: 0, key, value, headers };
             Change::of_record(record)?.token

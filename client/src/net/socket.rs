@@ -105,7 +105,8 @@ impl Socket {
             writing.abort();
             return ClientError::Closed;
         };
-        let (start, mut received) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut received = 0;
         let reason = match self.read(reader, frames, &mut received).await {
             Ok(reason) => reason,
             Err(error) => return error,
@@ -133,7 +134,8 @@ impl Socket {
         received: &mut u64,
     ) -> Result<ClientError, ClientError> {
         let endpoint = &self.endpoint;
-        let (mut is_first, mut told_at) = (true, Instant::now());
+        let mut is_first = true;
+        let mut told_at = Instant::now();
         loop {
             let read = match reader.read_buf(frames.buffer()).await {
                 Ok(read) => read,

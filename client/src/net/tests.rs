@@ -32,7 +32,8 @@ impl Ca {
 
     /// Returns a certificate for `host` that expires in `year`, and its key, in one PEM text.
     fn issue(&self, host: &str, year: i32) -> String {
-        let (mut parameters, key) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+        let mut parameters = CertificateParams::new([host.to_owned()]).unwrap();
+        let key = KeyPair::generate().unwrap();
         parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
         parameters.signed_by(&key, &self.0).unwrap().pem() + &key.serialize_pem()
     }
@@ -51,8 +52,8 @@ fn acceptor(identity: &str, clients: Option<&Ca>) -> Option<TlsAcceptor> {
         WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().unwrap()
     });
     let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-    let (chain, key) =
-        (pem::certificates(identity.as_bytes()).unwrap(), pem::private_key(identity.as_bytes()).unwrap());
+    let chain = pem::certificates(identity.as_bytes()).unwrap();
+    let key = pem::private_key(identity.as_bytes()).unwrap();
     Some(Arc::new(builder.with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap()).into())
 }
 
@@ -79,7 +80,8 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, has_sasl: bool) 
     loop {
         let mut frame = vec![0; stream.read_u32().await.ok().filter(|length| *length < 4096)? as usize];
         stream.read_exact(&mut frame).await.ok()?;
-        let (api, version) = (ApiKey::try_from(i16::from(frame[1])).unwrap(), i16::from(frame[3]));
+        let api = ApiKey::try_from(i16::from(frame[1])).unwrap();
+        let version = i16::from(frame[3]);
         let has = |part: &str| String::from_utf8_lossy(&frame).contains(part);
         let response = match api {
             ApiKey::ApiVersions => ResponseKind::ApiVersions(versions()),
@@ -132,7 +134,9 @@ async fn a_bad_certificate_of_the_broker_is_named() {
 
 #[tokio::test]
 async fn new_connections_follow_a_rotation_and_survive_its_halves() {
-    let (old, new, folder) = (Ca::new("old"), Ca::new("new"), tempfile::tempdir().unwrap());
+    let old = Ca::new("old");
+    let new = Ca::new("new");
+    let folder = tempfile::tempdir().unwrap();
     let before = listen(acceptor(&old.issue("127.0.0.1", 3000), Some(&old)), false).await;
     let after = listen(acceptor(&new.issue("127.0.0.1", 3000), Some(&new)), false).await;
     let path = |name: &str| folder.path().join(name);
@@ -141,7 +145,9 @@ async fn new_connections_follow_a_rotation_and_survive_its_halves() {
         std::fs::write(path(name), text).unwrap();
         date(name, std::time::UNIX_EPOCH);
     };
-    let (first, second, authority) = (old.issue("me", 3000), new.issue("me", 3000), new.0.pem());
+    let first = old.issue("me", 3000);
+    let second = new.issue("me", 3000);
+    let authority = new.0.pem();
     for (name, text) in [("ca", &old.0.pem()), ("own", &first), ("key", &first)] {
         write(name, text);
     }
@@ -183,8 +189,10 @@ async fn a_missing_or_refused_client_certificate_is_named() {
 #[tokio::test]
 async fn a_listener_of_another_protocol_is_named() {
     let ca = Ca::new("ours");
-    let (tls, login) = (Security::new().with_tls(ca.trusted()), Security::new().with_sasl(Sasl::plain("a", "b")));
-    let (open, with_sasl) = (listen(None, false).await, listen(None, true).await);
+    let tls = Security::new().with_tls(ca.trusted());
+    let login = Security::new().with_sasl(Sasl::plain("a", "b"));
+    let open = listen(None, false).await;
+    let with_sasl = listen(None, true).await;
     let with_both = listen(acceptor(&ca.issue("127.0.0.1", 3000), None), true).await;
     expect(&open, tls.clone(), Problem::NoTls, "speaks plaintext").await;
     expect(&open, login.clone(), Problem::NoSasl, "does not use SASL").await;
@@ -197,7 +205,8 @@ async fn a_listener_of_another_protocol_is_named() {
 
 #[tokio::test]
 async fn tokens_come_from_a_file_or_from_a_provider_that_may_fail() {
-    let (address, folder) = (listen(None, true).await, tempfile::tempdir().unwrap());
+    let address = listen(None, true).await;
+    let folder = tempfile::tempdir().unwrap();
     let file = Security::new().with_sasl(Sasl::token_file(folder.path().join("token")));
     assert!(matches!(connect(&address, file.clone()).await, Err(ClientError::Config { .. })));
     std::fs::write(folder.path().join("token"), "good\r\n").unwrap();

@@ -72,7 +72,9 @@ struct Waiting {
 
 impl Outcome {
     pub(super) fn new(record: &ProducerRecord, appended: &Appended, unseen: &Arc<UnobservedFailure>) -> Arc<Self> {
-        let (topic, partition, unseen) = (Arc::clone(&record.topic), appended.partition, Arc::clone(unseen));
+        let topic = Arc::clone(&record.topic);
+        let partition = appended.partition;
+        let unseen = Arc::clone(unseen);
         Arc::new(Self { topic, partition, result: OnceLock::new(), waiting: Mutex::default(), unseen })
     }
 

@@ -37,7 +37,8 @@ struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
     fn modules(&mut self) -> Option<Vec<Module>> {
-        let (mut modules, mut section) = (Vec::new(), String::new());
+        let mut modules = Vec::new();
+        let mut section = String::new();
         loop {
             if self.take('}') {
                 section.clear();
@@ -96,7 +97,8 @@ impl Reader<'_> {
             self.0 = after;
             return (!bare.is_empty()).then(|| bare.trim_end_matches('\\').to_owned());
         };
-        let (mut word, mut rest) = (String::new(), self.0);
+        let mut word = String::new();
+        let mut rest = self.0;
         loop {
             word.push(match next(&mut rest)? {
                 '\n' => return None,

@@ -101,7 +101,8 @@ impl<T> Reloading<T> {
         if self.max_age.is_some_and(|age| state.polled_at.elapsed() >= age) {
             self.poll(&mut state);
         }
-        let (digest, now) = (digest_of(&self.paths), Instant::now());
+        let digest = digest_of(&self.paths);
+        let now = Instant::now();
         state.previous = state.previous.take().filter(|(_, until)| now < *until);
         if digest != state.digest {
             match (self.load)() {
@@ -207,7 +208,9 @@ mod tests {
     #[test]
     fn a_polled_authority_counts_at_once_and_ends_after_the_maximum_age() {
         let issue = || rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.der().clone();
-        let (old, new, host) = (issue(), issue(), ServerName::try_from("localhost").unwrap());
+        let old = issue();
+        let new = issue();
+        let host = ServerName::try_from("localhost").unwrap();
         for max_age in [Duration::ZERO, Duration::MAX] {
             let store = Arc::new(Mutex::new(Some(old.clone())));
             let source = Arc::clone(&store);

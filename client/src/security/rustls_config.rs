@@ -72,7 +72,8 @@ impl Tls {
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
         let mut config = match self.identity.clone() {
             Some((certificate, key)) => {
-                let (tls, paths) = (self.clone(), certificate.path().into_iter().chain(key.path()).collect());
+                let tls = self.clone();
+                let paths = certificate.path().into_iter().chain(key.path()).collect();
                 let own = Reloading::new(paths, move || tls.pair(&certificate, &key))?;
                 can_change |= own.can_change();
                 builder.with_client_cert_resolver(Arc::new(own))

@@ -95,7 +95,8 @@ fn remark_on(properties: &Properties, key: &str, known: &[&str]) -> Option<Remar
         harm: if harm == Harm::Security && is_idle(properties, key) { Harm::Behaviour } else { harm },
         text: properties.describe(key, problem),
     };
-    let (value, has_protocol) = (properties.get(key), properties.get(PROTOCOL).is_some());
+    let value = properties.get(key);
+    let has_protocol = properties.get(PROTOCOL).is_some();
     if !has_protocol && ["ssl.protocol", "ssl.enabled.protocols"].contains(&key) {
         return Some(remark(Harm::None, "has no effect without security.protocol"));
     }
@@ -151,7 +152,8 @@ fn is_idle(properties: &Properties, key: &str) -> bool {
 /// Returns the key of security that a line has behind a prefix, or in the syntax of JSON or of a shell.
 fn embedded(key: &str, value: &str) -> Option<&'static str> {
     let letters = |text: &str| text.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphabetic(), "");
-    let (key, value) = (letters(key), letters(value));
+    let key = letters(key);
+    let value = letters(value);
     let is_in_value = value.contains("securityprotocolssl") || value.contains("securityprotocolsasl");
     KEYS.into_iter().find(|name| key.ends_with(&letters(name))).or_else(|| is_in_value.then_some(PROTOCOL))
 }

@@ -78,7 +78,10 @@ impl Source<ShareRecord> for Lender {
 
     fn give_up(&mut self, scheduler: &mut Scheduler<ShareRecord>, window: u64, is_permanent: bool) -> bool {
         let Some(job) = scheduler.window(window).and_then(|it| it.first()) else { return true };
-        let (topic, partition, offset, deliveries) = (&*job.topic, job.partition, job.offset, job.delivery_count);
+        let topic = &*job.topic;
+        let partition = job.partition;
+        let offset = job.offset;
+        let deliveries = job.delivery_count;
         if is_permanent {
             tracing::error!(topic, partition, offset, "a job is rejected, and does not come again");
             self.0.host.with(|front, _| front.core.decide(window, Acknowledgement::Reject));

@@ -35,7 +35,8 @@ pub(crate) fn fit(request: &mut RequestKind, version: i16) {
             }
             // Such a broker grants no session, so every fetch names all partitions.
             if version < 7 {
-                (fetch.session_id, fetch.session_epoch) = (0, -1);
+                fetch.session_id = 0;
+                fetch.session_epoch = -1;
             }
             // Before version 11 clients could fetch only from leaders, so the rack had no meaning.
             if version < 11 {

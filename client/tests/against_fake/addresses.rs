@@ -136,7 +136,8 @@ async fn unreachable_advertised_addresses_are_reported() {
 async fn one_correct_address_is_enough() {
     within(async {
         let (_socket, nowhere) = unused_port();
-        let (silent, http) = (server(|_| None).await, server(|_| Some(b"HTTP/1.1 400 Bad Request\r\n\r\n")).await);
+        let silent = server(|_| None).await;
+        let http = server(|_| Some(b"HTTP/1.1 400 Bad Request\r\n\r\n")).await;
         let broker = Server::start();
         let bootstrap = format!("{nowhere},{silent},no..such..name:1,{http},PLAINTEXT://{}", broker.bootstrap());
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
@@ -189,7 +190,8 @@ async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record
         let other = Server::serve_at(listener.into_std().unwrap(), port);
         let broker = Server::serve_at(std::net::TcpListener::bind("127.0.0.1:0").unwrap(), port);
         let mut config = ProducerConfig::new(&broker.bootstrap());
-        (config.client.request_timeout, config.delivery_timeout) = (Duration::from_secs(2), Duration::from_secs(3));
+        config.client.request_timeout = Duration::from_secs(2);
+        config.delivery_timeout = Duration::from_secs(3);
         let lazy = Producer::connect_lazy(config).unwrap();
         let delivery = lazy.send(ProducerRecord::to("t").value("v")).await.unwrap();
         for error in errors(&broker.bootstrap()).await.into_iter().chain([delivery.await.unwrap_err()]) {

@@ -29,8 +29,10 @@ fn the_guide_shows_the_whole_example() {
 
 #[actix_web::test]
 async fn the_service_bills_an_order_and_commits_it_when_it_stops() {
-    let (broker, listener) = (Server::start(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let (address, bootstrap) = (listener.local_addr().unwrap(), broker.bootstrap());
+    let broker = Server::start();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let bootstrap = broker.bootstrap();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let user = async {
         http(address, "POST /orders", r#"{"id": "a", "cents": 250}"#).await;

@@ -49,7 +49,8 @@ async fn produced_records_are_consumed_with_every_codec() {
         let mut sent = BTreeSet::new();
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let mut config = ProducerConfig::new(&broker.bootstrap());
-            (config.codec, config.idempotence) = (codec, false);
+            config.codec = codec;
+            config.idempotence = false;
             let producer = Producer::connect(config).await.unwrap();
             let values: Vec<String> = (0..200).map(|n| format!("{codec:?} {n}")).collect();
             send(&producer, values.clone()).await;
@@ -91,7 +92,9 @@ async fn send_waits_while_the_buffer_is_full() {
         let broker = Server::start();
         broker.with(|kafka| kafka.holds_produce = true);
         let mut config = ProducerConfig::new(&broker.bootstrap());
-        (config.buffer_memory, config.batch_size, config.max_request_size) = (8192, 2048, 4096);
+        config.buffer_memory = 8192;
+        config.batch_size = 2048;
+        config.max_request_size = 4096;
         let producer = Producer::connect(config).await.unwrap();
         producer.partitions("t").await.unwrap();
         let record = ProducerRecord::to("t").partition(0).value(vec![1u8; 1000]);
@@ -170,7 +173,8 @@ async fn a_time_out_may_be_infinite() {
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         send(&producer, ["a".to_owned()]).await;
         let mut config = from_the_start(&broker);
-        (config.group_id, config.max_poll_interval) = (Some("g".to_owned()), Duration::MAX);
+        config.group_id = Some("g".to_owned());
+        config.max_poll_interval = Duration::MAX;
         let consumer = Consumer::connect(config).await.unwrap();
         consumer.subscribe(&["t"]).unwrap();
         assert_eq!(consumer.poll(Duration::MAX).await.unwrap().len(), 1);
@@ -185,7 +189,8 @@ async fn a_poll_that_waits_longer_than_max_poll_interval_stays_in_the_group() {
         let broker = Server::start();
         let mut config = from_the_start(&broker);
         config.group_id = Some("g".to_owned());
-        (config.max_poll_interval, config.fetch_max_wait) = (Duration::from_millis(900), Duration::from_millis(50));
+        config.max_poll_interval = Duration::from_millis(900);
+        config.fetch_max_wait = Duration::from_millis(50);
         let consumer = Consumer::connect(config).await.unwrap();
         consumer.subscribe(&["t"]).unwrap();
         assert!(consumer.poll(Duration::from_millis(2_500)).await.unwrap().is_empty());
@@ -228,7 +233,8 @@ async fn a_closed_client_returns_closed() {
 
 #[test]
 fn the_readme_has_the_example_of_the_documentation() {
-    let (readme, root) = (include_str!("../../README.md"), include_str!("../../src/lib.rs"));
+    let readme = include_str!("../../README.md");
+    let root = include_str!("../../src/lib.rs");
     let example = root.split("//! ```\n").find(|block| block.contains("async fn main")).unwrap();
     let lines = example.lines().map(|line| line.strip_prefix("//! ").unwrap_or_default());
     let shown: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("# ")).collect();

@@ -7,7 +7,8 @@ use super::*;
 /// The runtime has one thread, so the recorder of this thread gets all series.
 #[tokio::test]
 async fn the_guide_names_each_series_and_the_counts_are_exact() {
-    let (broker, recorder) = (Server::start(), PrometheusBuilder::new().build_recorder());
+    let broker = Server::start();
+    let recorder = PrometheusBuilder::new().build_recorder();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
     send(&producer, (0..30).map(|n| n.to_string())).await;

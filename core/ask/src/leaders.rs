@@ -59,7 +59,8 @@ impl LeaderClient<'_> {
     pub(crate) fn run<'a>(&'a self, exchange: PartitionRequest<'a>) -> LocalBoxFuture<'a, Vec<Answer<()>>> {
         Box::pin(async move {
             let PartitionRequest { api, places, is_idempotent, most, build, read } = exchange;
-            let (mut answers, mut open) = (vec![Ok(()); places.len()], Vec::from_iter(0..places.len()));
+            let mut answers = vec![Ok(()); places.len()];
+            let mut open = Vec::from_iter(0..places.len());
             loop {
                 let mut note = |at: usize, answer: Answer<()>| {
                     let was_unknown = answers[at].as_ref().is_err_and(Failure::is_unknown);

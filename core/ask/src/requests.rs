@@ -85,7 +85,8 @@ impl<'a> LeaderClient<'a> {
         is_committed: bool,
     ) -> LocalBoxFuture<'a, Vec<Answer<(Offset, Timestamp)>>> {
         Box::pin(async move {
-            let (api, mut found) = ("ListOffsets", vec![(-1, -1); places.len()]);
+            let api = "ListOffsets";
+            let mut found = vec![(-1, -1); places.len()];
             let row = |(at, leader): &(usize, Leader)| {
                 let row = ListOffsetsPartition::default().with_partition_index(places[*at].1);
                 row.with_current_leader_epoch(leader.epoch).with_timestamp(timestamp)
@@ -122,7 +123,8 @@ impl<'a> LeaderClient<'a> {
         epoch: LeaderEpoch,
     ) -> LocalBoxFuture<'a, Vec<Answer<Offset>>> {
         Box::pin(async move {
-            let (api, mut found) = ("OffsetForLeaderEpoch", vec![-1; count]);
+            let api = "OffsetForLeaderEpoch";
+            let mut found = vec![-1; count];
             let places = &Vec::from_iter((0..).take(count).map(|partition| (topic, partition)));
             let build = &|led: &LeaderPartitions| {
                 let row = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
@@ -150,7 +152,9 @@ impl<'a> LeaderClient<'a> {
     /// A leader fills its response in the order of `reads`.
     pub fn fetch(self, topic: &'a str, reads: &'a [Read], limits: FetchLimits) -> LocalBoxFuture<'a, Fetched> {
         Box::pin(async move {
-            let (api, mut found, mut throttle_time_ms) = ("Fetch", vec![PartitionData::default(); reads.len()], 0);
+            let api = "Fetch";
+            let mut found = vec![PartitionData::default(); reads.len()];
+            let mut throttle_time_ms = 0;
             let places = &Vec::from_iter(reads.iter().map(|read| (topic, read.partition)));
             let row = |(at, leader): &(usize, Leader)| {
                 FetchPartition::default()
@@ -192,7 +196,9 @@ impl<'a> LeaderClient<'a> {
     /// `wait`. A batch that may have been written is sent again only if all batches have a producer id.
     pub fn produce(self, topic: &'a str, batches: &'a [(i32, Bytes)], wait: Duration) -> LocalBoxFuture<'a, Produced> {
         Box::pin(async move {
-            let (api, mut found, mut throttle_time_ms) = ("Produce", vec![-1; batches.len()], 0);
+            let api = "Produce";
+            let mut found = vec![-1; batches.len()];
+            let mut throttle_time_ms = 0;
             let mut blamed = vec![Vec::new(); batches.len()];
             let places = &Vec::from_iter(batches.iter().map(|(partition, _)| (topic, *partition)));
             let row = |(at, _): &(usize, Leader)| {

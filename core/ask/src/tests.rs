@@ -119,7 +119,8 @@ fn only_failed_partitions_are_asked_again_and_at_their_new_leader() {
 
 #[test]
 fn lookups_by_time_are_split_and_end_at_a_lost_request() {
-    let (world, places) = (World::new(&[DONE, LOST]), Vec::from_iter((0..300).map(|at| ("t", 2 * at))));
+    let world = World::new(&[DONE, LOST]);
+    let places = Vec::from_iter((0..300).map(|at| ("t", 2 * at)));
     let listed = LeaderClient { retry_budget: RetryBudget::NONE, ..world.asker() }.list_offsets(&places, 1, false);
     assert_eq!((listed.now_or_never().unwrap().iter().flatten().count(), world.asked.take().len()), (128, 2));
 }
@@ -149,7 +150,8 @@ fn a_write_in_doubt_is_repeated_only_if_it_is_idempotent_and_is_never_refused() 
 
 #[test]
 fn a_response_for_another_partition_or_api_is_unknown() {
-    let (world, batches) = (World::new(&[DONE]), [(2, "batch".into())]);
+    let world = World::new(&[DONE]);
+    let batches = [(2, "batch".into())];
     let produced = world.asker().produce("t", &batches, TIME).now_or_never().unwrap();
     assert_eq!((only(produced.answers), world.asked.take().len()), (Err(Unknown(BrokerNotAvailable)), 1));
     assert_eq!(only(world.asker().epoch_ends("t", 1, 0).now_or_never().unwrap()), Err(Unknown(BrokerNotAvailable)));
@@ -173,7 +175,8 @@ fn a_routed_call_is_done_only_with_readable_data() {
         (&[PolicyViolation, DONE], "x", Err(Refused(PolicyViolation))),
         (&[LOST, PolicyViolation, DONE], "x", Err(Unknown(PolicyViolation))),
     ] {
-        let (world, call) = (World::new(script), RoutedCall::ListImports { coordinator: 0, epoch: 0 });
+        let world = World::new(script);
+        let call = RoutedCall::ListImports { coordinator: 0, epoch: 0 };
         let send = |_| match world.next() {
             DONE => ready(RoutedAnswer::Data(body.into())).boxed_local(),
             code => ready(RoutedAnswer::Failed(code)).boxed_local(),

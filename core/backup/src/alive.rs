@@ -15,7 +15,8 @@ use crate::writer::{POLL_INTERVAL, interval};
 pub(crate) async fn run(host: &dyn Host) {
     let period = interval(&host.directory().image()).clamp(POLL_INTERVAL, MAX_PERIOD);
     loop {
-        let (image, mut pause) = (host.directory().image(), POLL_INTERVAL);
+        let image = host.directory().image();
+        let mut pause = POLL_INTERVAL;
         let is_due = image.tiering().is_used() && host.directory().store().is_verified() && host.is_executor();
         let writer = image.local().broker.and_then(|id| Some((id, restoration_of(image.broker(id)?.incarnation))));
         if let Some(writer) = writer.filter(|_| is_due) {

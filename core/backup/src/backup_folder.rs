@@ -133,7 +133,8 @@ impl BackupFolder {
             Some(later) if later > image.epoch() && later > host.latest_image().await?.epoch() => later,
             _ => image.epoch(),
         };
-        let (credentials, keys) = (image.security().credentials().cloned().collect::<Vec<_>>(), host.keys());
+        let credentials = image.security().credentials().cloned().collect::<Vec<_>>();
+        let keys = host.keys();
         let encode = move || {
             keys.iter().try_for_each(|(keys, nonce)| backup.seal(&credentials, keys, *nonce))?;
             backup.encode()
@@ -154,7 +155,8 @@ pub(crate) async fn list(host: &dyn Host, folder: &str) -> Result<BTreeMap<Strin
 
 /// Like [`list`], but a short listing must prove that it is no lie: the folder ends with an empty object for that.
 pub(crate) async fn list_surely(host: &dyn Host, folder: &str) -> Result<BTreeMap<String, u64>> {
-    let (witness, mut all) = (format!("{folder}witness"), list(host, folder).await?);
+    let witness = format!("{folder}witness");
+    let mut all = list(host, folder).await?;
     if !all.contains_key(&witness) {
         host.store(Request::Put(witness.clone(), Vec::new())).await?;
         all = list(host, folder).await?;

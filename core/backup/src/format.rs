@@ -273,7 +273,8 @@ impl Backup {
             let ConfigResource::Group(id) = resource else { continue };
             if restored.get(id).map_or_else(|| queues.contains(&escape_queue_name(id)), |group| group.is_share) {
                 let group = restored.entry(id.clone()).or_default();
-                (group.is_share, group.settings) = (true, settings.clone());
+                group.is_share = true;
+                group.settings = settings.clone();
             }
         }
         restored

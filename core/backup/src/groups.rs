@@ -131,7 +131,8 @@ pub(crate) async fn put_back(host: &dyn Host, id: &str, group: &SavedGroup) -> R
         host.commit(create).await.map_err(|error| interrupted(error.to_string()))?;
     }
     let call = RoutedCall::Import { group: id.into(), body: import.encode() };
-    let (retry_budget, codes) = (RetryBudget::new(host, COORDINATOR_TIMEOUT), REFUSALS.map(|(code, _)| code));
+    let retry_budget = RetryBudget::new(host, COORDINATOR_TIMEOUT);
+    let codes = REFUSALS.map(|(code, _)| code);
     let answer = routed(&|call| host.call(call), retry_budget, call, &codes, |_| Some(())).await;
     answer.map_err(|(Failure::Refused(code) | Failure::Unknown(code))| {
         let refusal = REFUSALS.iter().find(|(known, _)| *known == code);
@@ -145,7 +146,8 @@ async fn put_back_settings(host: &dyn Host, id: &str, group: &SavedGroup) -> Res
         return Ok(());
     }
     let values = group.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-    let (resource, operation) = (ConfigResource::Group(id.to_owned()), ConfigOperation::Replace(values));
+    let resource = ConfigResource::Group(id.to_owned());
+    let operation = ConfigOperation::Replace(values);
     let resources = vec![ResourceChange { resource, operation }];
     host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
 }
@@ -153,7 +155,8 @@ async fn put_back_settings(host: &dyn Host, id: &str, group: &SavedGroup) -> Res
 /// Waits until the members of all groups have lost their positions in a replaced topic. This broker's metadata must
 /// have the new topic. Silent members are removed in the end, so that they cannot commit those positions.
 pub(crate) async fn fence(host: &dyn Host, retry_budget: RetryBudget<'_>) -> Result<()> {
-    let (image, heartbeats) = (host.directory().image(), RetryBudget::new(host, HEARTBEAT_TIMEOUT));
+    let image = host.directory().image();
+    let heartbeats = RetryBudget::new(host, HEARTBEAT_TIMEOUT);
     let ask = async |coordinator: i32, is_forced: bool| {
         let call = RoutedCall::Fence { coordinator, epoch: image.epoch(), is_forced };
         let budget = if is_forced { retry_budget } else { heartbeats };

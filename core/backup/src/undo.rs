@@ -99,7 +99,8 @@ pub fn state(image: &Image, name: &str) -> Option<(State, String)> {
 /// # Errors
 /// No point has the topic, the operator must decide something, or the new topic cannot be created.
 pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
-    let (image, Order { topic, name, .. }) = (host.latest_image().await?, order);
+    let image = host.latest_image().await?;
+    let Order { topic, name, .. } = order;
     let path = match &order.point {
         Some(given) => point::find(host, given).await?,
         None => newest_with(host, &image, topic, order.before).await?,
@@ -212,7 +213,9 @@ fn check_retention(topic: &SavedTopic, preview: &Preview) -> Result<()> {
 
 /// The newest point with the topic `name`. If several topics have had that name, the time `before` must choose one.
 async fn newest_with(host: &dyn Host, image: &Image, name: &str, before: Option<Timestamp>) -> Result<String> {
-    let (mut folders, mut filled, mut newest) = (BTreeSet::new(), Vec::new(), None);
+    let mut folders = BTreeSet::new();
+    let mut filled = Vec::new();
+    let mut newest = None;
     let is_early = |path: &String| before.is_none() || backup_folder::taken_at(path) <= before;
     for path in BackupFolder::Points.list(host, image).await?.into_iter().rev().filter(is_early) {
         let point = backup_folder::read(host, &path).await?.unwrap_or_default();
@@ -317,7 +320,8 @@ fn may_pass(error: &Error) -> bool {
 }
 
 async fn carry_out(host: &dyn Host, copy: &TopicCopy, undo: &Undo) -> Result<()> {
-    let (name, point) = (&undo.topic.name, point::read(host, &copy.source.point).await?);
+    let name = &undo.topic.name;
+    let point = point::read(host, &copy.source.point).await?;
     let saved = point.topics.iter().find(|topic| topic.folder.as_ref() == Some(&copy.source.folder));
     let saved = saved.ok_or_else(|| Error::Missing("the topic was erased from the point".to_owned()))?;
     let exists = async || {
@@ -361,7 +365,8 @@ async fn carry_out(host: &dyn Host, copy: &TopicCopy, undo: &Undo) -> Result<()>
 
 async fn copy_partition(host: &dyn Host, copy: &TopicCopy, number: i32, slice: Slice, skips_lost: bool) -> Result<()> {
     let [from, to] = [&copy.source.folder, &copy.folder].map(|folder| PartitionPath::new(folder, number));
-    let (epoch, store) = (restore_epoch(copy.generation), |request| host.store(request));
+    let epoch = restore_epoch(copy.generation);
+    let store = |request| host.store(request);
     if host.get(to.manifest(pinned(epoch)), Some(0..1)).await?.is_none() {
         PartitionCopy { from: (&store, from), to: (&store, to), epoch, mebibytes: OBJECT_MEBIBYTES, skips_lost }
             .run(&slice)

@@ -45,11 +45,15 @@ pub(crate) fn interval(image: &Image) -> Duration {
 pub(crate) async fn run(host: &dyn Host) {
     let directory = host.directory();
     let interval = interval(&directory.image());
-    let (mut written, mut saved_epoch, mut tried, mut quiet_until) = (None, None, None::<Instant>, Instant::ZERO);
+    let mut written = None;
+    let mut saved_epoch = None;
+    let mut tried = None::<Instant>;
+    let mut quiet_until = Instant::ZERO;
     let mut failing_since = None;
     loop {
         host.sleep(POLL_INTERVAL.min(interval)).await;
-        let (image, now) = (directory.image(), host.now().instant);
+        let image = directory.image();
+        let now = host.now().instant;
         // A purge waits for the backup that names it.
         let is_named =
             |folder| written.as_ref().is_some_and(|(_, (last, ..)): &LastBackup| last.purges.contains(folder));
@@ -61,7 +65,8 @@ pub(crate) async fn run(host: &dyn Host) {
         let is_due = image.tiering().is_used() && tried.is_none_or(|at| now.since(at) >= pause);
         if is_due && directory.store().is_verified() && host.is_executor() {
             let result = back_up(host, &image, &mut written).await;
-            (tried, saved_epoch) = (Some(now), result.is_ok().then(|| image.epoch()));
+            tried = Some(now);
+            saved_epoch = result.is_ok().then(|| image.epoch());
             // A coordinator that moves fails a single backup, which is no reason for an alarm.
             failing_since = failing_since.or(Some(now)).filter(|_| result.is_err());
             let lasting =
@@ -85,7 +90,8 @@ async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<LastBackup
         groups =
             backup_folder::read(host, newest).await?.unwrap_or_default().groups.into_iter().chain(groups).collect();
     }
-    let (credentials, keys) = (image.security().credentials().cloned().collect(), host.keys().map(|(keys, _)| keys));
+    let credentials = image.security().credentials().cloned().collect();
+    let keys = host.keys().map(|(keys, _)| keys);
     let values = (Backup::of(image, groups), credentials, keys);
     if written.as_ref().is_none_or(|(path, earlier)| paths.last() != Some(path) || *earlier != values) {
         let taken_at = host.now().wall;

@@ -198,7 +198,8 @@ impl Directory {
     /// greater epoch. `None` if the leader is unknown or unreachable.
     #[must_use]
     pub fn leader(&self, partition: &TopicPartition) -> Option<Leader> {
-        let (view, hint) = (self.partition(partition), self.hints.get(partition));
+        let view = self.partition(partition);
+        let hint = self.hints.get(partition);
         let known = view.as_ref().map_or(0, |view| view.epoch());
         let hint = hint.filter(|hint| hint.epoch >= known);
         let from_hint = |hint: Hint| Leader { broker: hint.leader, epoch: hint.epoch, in_sync: hint.in_sync };

@@ -101,14 +101,20 @@ impl Deliveries {
     pub fn decode(mut text: &[u8]) -> Option<Self> {
         let text = &mut text;
         take(text).filter(|version| *version == VERSION)?;
-        let (next, first_partitions) = (take_size(text)?, i32::try_from(take_size(text)?).ok()?);
-        let (mut spans, mut end, mut due): (_, Offset, Timestamp) = (Vec::new(), 0, 0);
+        let next = take_size(text)?;
+        let first_partitions = i32::try_from(take_size(text)?).ok()?;
+        let mut spans = Vec::new();
+        let mut end: Offset = 0;
+        let mut due: Timestamp = 0;
         while !text.is_empty() {
-            let (first, length) = (end + take_size(text)?, take_size(text)?);
+            let first = end + take_size(text)?;
+            let length = take_size(text)?;
             let count = i16::try_from(take_size(text)?).ok()?.min(i16::MAX - 1);
             let kind = usize::try_from(take(text)?).ok()?;
-            let ((place, longest), hold) = (*PLACES.get(kind / 4)?, *HOLDS.get(kind % 4)?);
-            (end, due) = (first + length, due ^ take(text)?);
+            let (place, longest) = *PLACES.get(kind / 4)?;
+            let hold = *HOLDS.get(kind % 4)?;
+            end = first + length;
+            due ^= take(text)?;
             if !(1..=longest).contains(&length) || end > next || due < 0 {
                 return None;
             }
@@ -120,12 +126,15 @@ impl Deliveries {
     /// The text of the state.
     #[must_use]
     pub fn encode(&self) -> String {
-        let (mut text, mut end, mut due): (_, Offset, Timestamp) = (String::new(), 0, 0);
+        let mut text = String::new();
+        let mut end: Offset = 0;
+        let mut due: Timestamp = 0;
         put(&mut text, &[VERSION, self.next, i64::from(self.first_partitions)]);
         for span in &self.spans {
             put(&mut text, &[span.offsets.start - end, span.offsets.end - span.offsets.start, i64::from(span.count)]);
             put(&mut text, &[4 * span.place as i64 + span.hold as i64, span.due ^ due, span.key.cast_signed()]);
-            (end, due) = (span.offsets.end, span.due);
+            end = span.offsets.end;
+            due = span.due;
         }
         text
     }

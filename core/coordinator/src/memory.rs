@@ -125,7 +125,9 @@ impl GroupPools {
         let Some(mut charges) = known else {
             let owner = self.owner(owner(), None);
             let open = |pool: &Pool| pool.account(&owner).charge(0);
-            let (stored, members, delayed) = (open(&self.stored), open(&self.members), open(&self.delayed));
+            let stored = open(&self.stored);
+            let members = open(&self.members);
+            let delayed = open(&self.delayed);
             return Charges { version, stored, members, delayed };
         };
         if std::mem::replace(&mut charges.version, version) != version {

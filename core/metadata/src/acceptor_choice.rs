@@ -46,7 +46,8 @@ pub(crate) fn choose(image: &Image, health: &Health) -> Option<Vec<Acceptor>> {
     while chosen.len() < count {
         let rank = |broker: &Broker| {
             let in_rack = chosen.iter().filter(|other| other.rack.is_some() && other.rack == broker.rack).count();
-            let (id, is_current) = (broker.id, health.current.contains(&broker.id));
+            let id = broker.id;
+            let is_current = health.current.contains(&broker.id);
             (health.dead.contains(&id), in_rack, !is_acceptor(id), !is_current, id)
         };
         let (best, _) = eligible.iter().enumerate().min_by_key(|(_, broker)| rank(broker))?;

@@ -373,7 +373,8 @@ mod tests {
     #[test]
     fn every_entry_advances_the_epoch_and_the_hash_chain() {
         let mut image = image(2, &[]);
-        let (epoch, hash) = (image.epoch(), image.hash());
+        let epoch = image.epoch();
+        let hash = image.hash();
         let entry = Entry::new(vec![record("a", 1, &[&[1]]), record("b", 2, &[&[2]])]);
         apply(&mut image, &entry).unwrap();
         assert_eq!(image.epoch(), epoch + 1);

@@ -246,7 +246,8 @@ impl Image {
     /// would otherwise take the place of that successor during its next restart.
     #[must_use]
     pub fn may_return(&self, directory: DirectoryId) -> bool {
-        let (removed, admitted) = (&self.membership.removed, &self.membership.admitted);
+        let removed = &self.membership.removed;
+        let admitted = &self.membership.admitted;
         removed.iter().find(|one| one.directory == directory && one.was_lost).is_some_and(|own| {
             let is_last = removed.iter().rfind(|one| one.broker == own.broker) == Some(own);
             let is_free = admitted.get(&own.broker).is_none_or(|one| one.directory == returned_directory(directory));
@@ -399,13 +400,15 @@ impl Image {
     /// registrations, so each broker keeps its own values until the upgrade is finalized.
     pub(crate) fn follow_policy(&mut self) {
         let is_shared = self.membership.supports(Feature::SharedDefaults);
-        let (mut agreed, kept) =
-            (policy::agreed(self.brokers.values().filter(|_| is_shared)), &self.membership.switches);
+        let mut agreed = policy::agreed(self.brokers.values().filter(|_| is_shared));
+        let kept = &self.membership.switches;
         agreed.retain(|key, _| !kept.contains_key(key));
         let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
         if (&agreed, kept, factor) != (&self.configs.agreed, &self.configs.switches, self.configs.factor) {
             let configs = Arc::make_mut(&mut self.configs);
-            (configs.agreed, configs.switches, configs.factor) = (agreed, kept.clone(), factor);
+            configs.agreed = agreed;
+            configs.switches = kept.clone();
+            configs.factor = factor;
             self.resolve();
         }
     }

@@ -43,7 +43,8 @@ pub(crate) fn late_witnesses(image: &Image, is_reachable: impl Fn(BrokerId) -> b
     // A witness that waits for an unreachable broker must not keep the other partitions from getting theirs.
     let advances = |known: &Assignment| !known.moves_replicas() && known.target_hosts().all(&is_reachable);
     let mut count = moving(image).filter(|(_, _, known)| advances(known)).count();
-    let (witnesses, mut all) = (Witnesses::of(image), Vec::new());
+    let witnesses = Witnesses::of(image);
+    let mut all = Vec::new();
     for topic in topics {
         let mut targets = Vec::new();
         for (partition, known) in (0..).zip(&topic.partitions) {

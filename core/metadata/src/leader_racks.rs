@@ -30,7 +30,8 @@ impl LeaderRacks {
             let holders = image.brokers().values().filter(|broker| broker.holds_data());
             holders.filter(|broker| broker.rack.as_ref().is_some_and(is_named)).map(|broker| broker.id).collect()
         };
-        let (listed, mut racks) = (image.layers().get(LEADER_PREFERRED_RACKS), Self::default());
+        let listed = image.layers().get(LEADER_PREFERRED_RACKS);
+        let mut racks = Self::default();
         for element in listed.iter().flat_map(|element| element.split(';')).map(bare) {
             // The name of a rack may itself contain a space.
             let names = if within(element).is_empty() { element.split_whitespace().collect() } else { vec![element] };
@@ -89,7 +90,8 @@ impl LeaderRacks {
                 };
                 counts.entry(from).and_modify(|count| *count -= 1);
                 counts.entry(to).and_modify(|count| *count += 1);
-                (leaders[at], has_changed) = (Some(to), true);
+                leaders[at] = Some(to);
+                has_changed = true;
             }
         }
         leaders
@@ -154,7 +156,8 @@ mod tests {
     #[test]
     fn a_move_changes_the_leaders_of_few_other_partitions() {
         let image = cluster(&["a", "b", "c"], "a,b", 3);
-        let (racks, topic) = (LeaderRacks::of(&image), image.topic("t").unwrap());
+        let racks = LeaderRacks::of(&image);
+        let topic = image.topic("t").unwrap();
         for at in 0..topic.partitions.len() {
             let mut moved = Topic::clone(topic);
             moved.partitions[at].replicas.rotate_left(1);

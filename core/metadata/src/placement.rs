@@ -285,7 +285,8 @@ mod tests {
                     assert_eq!(distinct.len(), usize::try_from(factor).unwrap());
                     *leads.entry(assignment.replicas[0]).or_default() += 1;
                 }
-                let (low, high) = (leads.values().min().unwrap(), leads.values().max().unwrap());
+                let low = leads.values().min().unwrap();
+                let high = leads.values().max().unwrap();
                 assert!(high - low <= 1, "{leads:?}");
                 assert_eq!(leads.len(), usize::try_from(brokers).unwrap());
             }
@@ -377,7 +378,8 @@ mod tests {
         let on_rack = |id: i32, rack: &str, role| {
             Change::RegisterBroker(Broker { rack: Some(rack.to_owned()), role, ..broker(id) })
         };
-        let (data, witness) = (BrokerRole::Data, BrokerRole::Witness);
+        let data = BrokerRole::Data;
+        let witness = BrokerRole::Witness;
         let brokers =
             vec![on_rack(1, "a", data), on_rack(2, "b", data), on_rack(3, "a", witness), on_rack(4, "c", witness)];
         crate::apply(&mut image, &Entry::new(brokers)).unwrap();

@@ -167,7 +167,8 @@ pub fn snapshot_records(image: &Image) -> Result<Vec<Vec<u8>>, EntryError> {
     if !pending.changes.is_empty() {
         parts.push(pending.encode()?);
     }
-    let (hash, deleted) = (image.hash.to_string(), image.deleted.to_vec());
+    let hash = image.hash.to_string();
+    let deleted = image.deleted.to_vec();
     let head = SnapshotHead { format: FORMAT, epoch: image.epoch, hash, parts: parts.len(), deleted };
     let mut records = vec![serde_json::to_vec(&Record::Snapshot(head))?];
     for (number, part) in parts.iter().enumerate() {
@@ -237,7 +238,8 @@ fn tiering_changes(image: &Image) -> impl Iterator<Item = TieringChange> {
         )
     });
     let purges = image.tiering.purges.iter().map(|(path, at)| TieringChange::SetPurge(path.clone(), *at));
-    let (generation, is_restoring) = (image.tiering.generation, image.tiering.is_restoring);
+    let generation = image.tiering.generation;
+    let is_restoring = image.tiering.is_restoring;
     let restored = (generation > 0).then_some(TieringChange::SetRestored(generation, is_restoring));
     let copies = image
         .tiering
@@ -354,7 +356,9 @@ impl Replay {
     /// # Errors
     /// As [`Replay::finish`].
     pub fn restore(mut self) -> Result<Restored, ReplayError> {
-        let (cell, tail, unsnapshotted) = (self.cell.take(), std::mem::take(&mut self.tail), self.unsnapshotted);
+        let cell = self.cell.take();
+        let tail = std::mem::take(&mut self.tail);
+        let unsnapshotted = self.unsnapshotted;
         let image = self.finish()?;
         // Discard the promised and accepted ballots of a slot whose entry is already durable.
         let cell = cell.filter(|cell| cell.slot == image.epoch + 1);

@@ -90,7 +90,8 @@ mod tests {
         for (data_brokers, witness, short) in [(2, witness, 0), (2, None, 1), (3, witness, 1)] {
             let mut image = image(data_brokers, &[]);
             let partitions = vec![Assignment { witness, ..Assignment::new(vec![BrokerId(1), BrokerId(2)]) }];
-            let (id, name) = (TopicId(uuid::Uuid::from_u128(1)), CONSUMER_OFFSETS.to_owned());
+            let id = TopicId(uuid::Uuid::from_u128(1));
+            let name = CONSUMER_OFFSETS.to_owned();
             let topic = Change::CreateTopic(TopicRecord { id, name, partitions, overrides: [].into() });
             let third = Change::RegisterBroker(Broker { role: BrokerRole::Witness, ..broker(9) });
             apply(&mut image, &Entry::new(vec![third, topic])).unwrap();

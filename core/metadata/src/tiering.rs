@@ -220,7 +220,8 @@ pub fn cluster_folder(cluster_id: &str) -> String {
 pub fn topic_of_folder(path: &str) -> Option<TopicId> {
     let (cluster, name) = path.split_at(path.find('/')? + 1);
     let (topic, folder) = name.strip_suffix('/')?.rsplit_once('-')?;
-    let (topic, folder) = (Uuid::parse_str(topic).ok()?, folder.parse::<FolderId>().ok()?);
+    let topic = Uuid::parse_str(topic).ok()?;
+    let folder = folder.parse::<FolderId>().ok()?;
     (is_cluster_folder(cluster) && name == format!("{topic}-{folder}/")).then_some(TopicId(topic))
 }
 

@@ -51,8 +51,10 @@ fn in_records(
     mut theirs: &[u8],
 ) -> Result<Option<Offset>, FieldError> {
     while !ours.is_empty() && !theirs.is_empty() {
-        let (mut our_rest, mut their_rest) = (ours, theirs);
-        let (our, their) = (RawRecord::take(&mut our_rest)?, RawRecord::take(&mut their_rest)?);
+        let mut our_rest = ours;
+        let mut their_rest = theirs;
+        let our = RawRecord::take(&mut our_rest)?;
+        let their = RawRecord::take(&mut their_rest)?;
         match one.offset_of(&our).cmp(&other.offset_of(&their)) {
             Ordering::Less => ours = our_rest,
             Ordering::Greater => theirs = their_rest,
@@ -63,7 +65,8 @@ fn in_records(
                 if !is_equal {
                     return Ok(Some(one.offset_of(&our)));
                 }
-                (ours, theirs) = (our_rest, their_rest);
+                ours = our_rest;
+                theirs = their_rest;
             }
         }
     }

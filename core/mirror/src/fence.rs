@@ -57,7 +57,8 @@ impl Claim {
     /// `topics` in its broker's [`FenceLock`](crate::host::FenceLock).
     #[mutation(LiftAnyFence => Ok(Self(None)))]
     pub(crate) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
-        let (image, now) = (here.image(), here.now().wall);
+        let image = here.image();
+        let now = here.now().wall;
         let Some(broker) = image.local().broker.filter(|_| image.membership().supports(Feature::FenceClaims)) else {
             return Ok(Self(None));
         };
@@ -85,7 +86,8 @@ impl Claim {
 /// If the source allows everyone on a topic without ACLs, the denial would lock out the readers, so another ACL first
 /// allows the rest. On any other source that ACL would open the topic. So the fence needs proof of either.
 pub(crate) async fn raise(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[Arc<Topic>]) -> Result<()> {
-    let (acls, cluster) = (source::acls(source, Target::Any).await?, source::cluster(source).await?);
+    let acls = source::acls(source, Target::Any).await?;
+    let cluster = source::cluster(source).await?;
     let config = match source::broker_config(source, &cluster).await {
         Err(Error::Forbidden(..)) => None,
         config => Some(config?),
@@ -93,7 +95,8 @@ pub(crate) async fn raise(source: &dyn Brokers, here: &dyn LocalCluster, topics:
     if let Some(reason) = against_fence(config.as_ref(), acls.is_some()) {
         return Err(Error::refused(reason));
     }
-    let (acls, names) = (acls.unwrap_or_default(), || topics.iter().map(|topic| &*topic.name));
+    let acls = acls.unwrap_or_default();
+    let names = || topics.iter().map(|topic| &*topic.name);
     let has_acl = has_acl(acls.iter(), ResourceType::Topic);
     let mut bare = Vec::new();
     for name in names().filter(|name| !has_acl(name)) {
@@ -224,7 +227,8 @@ pub(crate) async fn refence(
 /// Lets a return wait until [`refence`] has ended.
 async fn await_refence(here: &dyn LocalCluster, timing: Timing, topics: &[TopicId]) {
     let is_claimed = || {
-        let (image, now) = (here.image(), here.now().wall);
+        let image = here.image();
+        let now = here.now().wall;
         let mut all = topics.iter().filter_map(|id| image.topic_by_id(*id)?.adopted.as_ref());
         all.any(|one| one.return_stage.is_some() && one.fence_owner.is_some_and(|owner| owner.until > now))
     };

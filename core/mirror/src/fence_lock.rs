@@ -22,7 +22,8 @@ impl FenceLock {
     /// Takes all of `topics`, or none.
     #[mutation(ShareFence => Ok(HeldFences(self, BTreeSet::new())))]
     pub(crate) fn hold(&self, topics: impl IntoIterator<Item = TopicId>) -> Result<HeldFences<'_>> {
-        let (wanted, mut held) = (BTreeSet::from_iter(topics), self.0.lock());
+        let wanted = BTreeSet::from_iter(topics);
+        let mut held = self.0.lock();
         if !held.is_disjoint(&wanted) {
             return Err(Error::UnderWay);
         }

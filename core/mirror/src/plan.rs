@@ -127,12 +127,15 @@ pub fn plan<'a>(
 ) -> LocalBoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
         let Selection { pattern, exclude } = topics;
-        let (matching, excluding) = (compile(pattern, "")?, compile(exclude, "")?);
+        let matching = compile(pattern, "")?;
+        let excluding = compile(exclude, "")?;
         let cluster = source::cluster_with_operations(source).await?;
         let link = link("plan", &["plan".to_owned()], topics, &cluster.id);
         check_link(&here.image(), &link)?;
-        let (scope, mut checks) = (Scope::new(here, &link)?, CheckResults::new(Step::Plan, &[]));
-        let (names, selects) = (scope.followed(&cluster), compile(pattern, &link.left_out())?);
+        let scope = Scope::new(here, &link)?;
+        let mut checks = CheckResults::new(Step::Plan, &[]);
+        let names = scope.followed(&cluster);
+        let selects = compile(pattern, &link.left_out())?;
         let is_excluded = |name: &&str| matching.matches(name) && !selects.matches(name) && !scope.follows(name);
         let mut plan = Plan {
             cluster_id: cluster.id.clone(),
@@ -208,7 +211,8 @@ pub fn start<'a>(
 }
 
 fn link(name: &str, addresses: &[String], topics: Selection<'_>, cluster_id: &str) -> Link {
-    let (pattern, exclude) = (topics.pattern.into(), topics.exclude.into());
+    let pattern = topics.pattern.into();
+    let exclude = topics.exclude.into();
     Link { name: name.into(), addresses: addresses.into(), pattern, exclude, cluster_id: cluster_id.into() }
 }
 
@@ -261,7 +265,8 @@ impl Plan {
         checks: &mut CheckResults<'_>,
     ) -> Result<Vec<Error>> {
         let mut wanted = topics::read(source, &scope.image, cluster, names).await?;
-        let (carrier, mut errors) = (SettingsCopier::new(&scope.image), std::mem::take(&mut wanted.errors));
+        let carrier = SettingsCopier::new(&scope.image);
+        let mut errors = std::mem::take(&mut wanted.errors);
         queues::schemas(scope, cluster, &wanted.topics, checks);
         let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
         let unreadable = names.iter().filter(|name| is_unreadable(name));

@@ -75,7 +75,8 @@ impl Envelope {
         let name = value(DEAD_LETTER_TOPIC);
         let user = value(DEAD_LETTER_USER);
         let copies = own.is_some_and(|own| DEAD_LETTER_COPY.is_true_in(own));
-        let (refused, layers) = (|text: String| Err(DeadLetterError::Refused(text)), image.layers());
+        let refused = |text: String| Err(DeadLetterError::Refused(text));
+        let layers = image.layers();
         let prefix = layers.get(DEAD_LETTER_PREFIX);
         if name.is_empty() {
             return refused(format!(
@@ -118,11 +119,12 @@ impl Envelope {
         if !target.settings.takes_dead_letters {
             return refused(format!("Topic '{name}' takes no letters. Set its {TAKES_DEAD_LETTERS}=true."));
         }
-        let (settings, at) =
-            (&target.settings, TopicPartition::new(target.id, partition % target.partition_count().max(1)));
+        let settings = &target.settings;
+        let at = TopicPartition::new(target.id, partition % target.partition_count().max(1));
         let max_bytes =
             usize::try_from(settings.max_message_bytes.min(settings.segment_bytes)).unwrap_or(0).min(MAX_BATCH);
-        let (public, own) = (source.public_id(), source.id);
+        let public = source.public_id();
+        let own = source.id;
         let source_ids = if public == own { own.to_string() } else { format!("{public},{own}") };
         let source = (Arc::clone(&source.name), TopicPartition::new(source.id, partition));
         let target = (Arc::clone(&target.name), at);
@@ -187,7 +189,8 @@ impl Envelope {
             RecordFields { key: record.and_then(|it| it.key), value: record.and_then(|it| it.value), headers };
         let size = dead_letter.max_size();
         if HEADER_LEN + size > self.max_bytes {
-            let (needed, target) = (HEADER_LEN + size, &self.target.0);
+            let needed = HEADER_LEN + size;
+            let target = &self.target.0;
             let text = format!(
                 "The letter of offset {} needs {needed} bytes. Raise max.message.bytes of topic '{target}'.",
                 job.offset

@@ -86,9 +86,11 @@ impl UnreadDelays {
             if let Some(start) = it.inherited.take() {
                 // Any unread record may be delayed.
                 let unread = (it.from - backlog.next.max(start)).max(0);
-                (it.jobs, it.from) = (it.jobs + unread, it.from - unread);
+                it.jobs = it.jobs + unread;
+                it.from = it.from - unread;
             }
-            (it.from, it.room) = (it.from.max(backlog.next).min(log_end), backlog.delay_room);
+            it.from = it.from.max(backlog.next).min(log_end);
+            it.room = backlog.delay_room;
             // A counted batch may have been refused later.
             it.to = it.to.min(log_end);
             it.jobs = it.jobs.min(log_end - it.from).max(0);
@@ -125,8 +127,10 @@ mod tests {
 
     #[test]
     fn a_new_leader_counts_the_unread_jobs_of_earlier_ones() {
-        let (at, queues) = (TopicPartition::new(TopicId(uuid::Uuid::nil()), 0), [Arc::<str>::from("q")]);
-        let (whose, mut unread) = ((at, Arc::clone(&queues[0])), UnreadDelays::default());
+        let at = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
+        let queues = [Arc::<str>::from("q")];
+        let whose = (at, Arc::clone(&queues[0]));
+        let mut unread = UnreadDelays::default();
         for (epoch, inherited, next, is_full) in
             [(1, None, 0, false), (3, Some(0), 0, true), (5, Some(0), 1_900, false)]
         {
@@ -139,8 +143,10 @@ mod tests {
 
     #[test]
     fn unread_delayed_jobs_fill_the_room_until_they_are_read_or_due() {
-        let (at, queues) = (TopicPartition::new(TopicId(uuid::Uuid::nil()), 0), [Arc::<str>::from("q")]);
-        let (whose, mut unread) = ((at, Arc::clone(&queues[0])), UnreadDelays::default());
+        let at = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
+        let queues = [Arc::<str>::from("q")];
+        let whose = (at, Arc::clone(&queues[0]));
+        let mut unread = UnreadDelays::default();
         for from in [0, 1_000] {
             assert!(!unread.is_full(at, &queues, 0));
             let batch = Unread { jobs: 1_000, from, to: from + 1_000, due: 9, room: 40_000, ..Unread::default() };

@@ -98,7 +98,8 @@ impl FrontState {
         pools.get(millrace_pools::Kind::Keys).sized(settings.memory(Share::Keys));
         let config_bytes = directory.image().local().config.group_config_bytes();
         let group_bytes = settings.memory(Share::Groups).saturating_sub(config_bytes);
-        let (responses, warned) = (Responses::within(settings.memory(Share::ResponseCache)), AtomicI64::new(i64::MIN));
+        let responses = Responses::within(settings.memory(Share::ResponseCache));
+        let warned = AtomicI64::new(i64::MIN);
         Self {
             logs: LogPools::new(&pools, directory.image().local().config.max_replicas()),
             quotas: Quotas::new(Arc::clone(&directory), &settings),
@@ -137,7 +138,8 @@ impl FrontState {
     /// The names that are not created automatically, because the link may be about to mirror them (adoption E7). The
     /// first promotion frees them, since producers then move here.
     pub(crate) fn reserved_names(&self, image: &Image) -> Option<Arc<Pattern>> {
-        let (link, mut known) = (image.link()?, self.reserved.lock());
+        let link = image.link()?;
+        let mut known = self.reserved.lock();
         if known.0 != image.epoch() {
             let has_promoted =
                 image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());

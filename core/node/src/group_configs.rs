@@ -40,7 +40,8 @@ impl GroupConfigRoom {
         operation: &ConfigOperation,
     ) -> Outcome<Reserved> {
         let account = |name: &str| self.by_name.account(&image.name_owner(ResourceType::Group, name));
-        let (named, more) = (account(group), growth(image, group, operation));
+        let named = account(group);
+        let more = growth(image, group, operation);
         if more == 0 || client.is_privileged() || !matches!(named.owner(), Owner::Prefix(_)) {
             return Ok(Vec::new());
         }
@@ -49,12 +50,14 @@ impl GroupConfigRoom {
             let all = image.group_configs().iter();
             self.stored.extend(all.map(|(name, own)| account(name).charge(places(name, &lengths(own)))));
         }
-        let (size, mut reserved) = (self.by_name.size(), Vec::new());
+        let size = self.by_name.size();
+        let mut reserved = Vec::new();
         if named.room() < more + size / 64 {
             self.last.retain(|(name, it)| Arc::strong_count(it) > 1 || image.group_configs().contains_key(name));
             let own = self.by_client.account(client);
             if own.held() + more > (size / 512).max(2) {
-                let (owner, held) = (named.owner(), named.held());
+                let owner = named.owner();
+                let held = named.held();
                 let text = format!(
                     "No room for group configurations of {owner}, which has {held} of {size} places. The rest is \
                      for other clients than {client}"
@@ -109,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_random_names_leaves_room_for_another_client() {
-        let (image, mut room) = (Admin::new(&[]).image(), GroupConfigRoom::new(768 << 10));
+        let image = Admin::new(&[]).image();
+        let mut room = GroupConfigRoom::new(768 << 10);
         let operation = ConfigOperation::Replace(vec![("key".to_owned(), Some("value".to_owned()))]);
         let mut reserve = |user: &str, number: u32| {
             room.reserve(&image, &Owner::User(user.into()), &format!("{number:08x}"), &operation).ok()

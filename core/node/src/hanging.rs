@@ -98,7 +98,8 @@ struct TransactionCheck {
 
 impl HangingTransactions {
     pub(crate) fn new(now: Instant, directory: Arc<Directory>, max_timeout: Duration) -> Self {
-        let (first_seen, suspects) = (BTreeMap::new(), VecDeque::new());
+        let first_seen = BTreeMap::new();
+        let suspects = VecDeque::new();
         Self {
             directory,
             max_timeout,
@@ -154,7 +155,9 @@ impl HangingTransactions {
         let topic = Arc::clone(&image.topic_by_id(at.topic).filter(|topic| !is_of_source(topic, &view))?.name);
         let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
         for coordinator in 0..coordinators {
-            let (producer_id, topic, partition) = (transaction.producer.id, Arc::clone(&topic), at.partition);
+            let producer_id = transaction.producer.id;
+            let topic = Arc::clone(&topic);
+            let partition = at.partition;
             let call = RoutedCall::FindTransaction { coordinator, producer_id, topic, partition, inherited };
             out.push(HangingEffect::Call(Call::Routed(call)));
         }
@@ -213,8 +216,10 @@ impl TransactionCheck {
     }
 
     fn report(&self) {
-        let (topic, partition) = (&*self.topic, self.view.partition.partition);
-        let (producer_id, first_offset) = (self.transaction.producer.id, self.transaction.first_offset);
+        let topic = &*self.topic;
+        let partition = self.view.partition.partition;
+        let producer_id = self.transaction.producer.id;
+        let first_offset = self.transaction.first_offset;
         if let Some(outcome) = self.outcome {
             tracing::warn!(topic, partition, producer_id, first_offset, ?outcome, "restored a lost transaction marker");
         } else if first_offset < self.view.log.tiered().offset {

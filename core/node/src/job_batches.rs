@@ -51,7 +51,8 @@ impl JobBatches {
         }
         let plain = header.plain_records(batch, limit).ok();
         let records = plain.map(|plain| Bytes::from(plain.into_owned().into_boxed_slice()));
-        let (size, mut entries) = (records.as_ref().map_or(0, Bytes::len), self.0.lock());
+        let size = records.as_ref().map_or(0, Bytes::len);
+        let mut entries = self.0.lock();
         if let Some(account) = payer()
             && let Some(room) = Self::capacity(account.pool()).checked_sub(size)
             && let Ok(charge) = account.take(size)

@@ -55,7 +55,8 @@ impl PartitionCounts {
     }
 
     fn count_led(&mut self, topic: &Topic, number: i32, assignment: &Assignment, view: &PartitionView) {
-        let (in_sync, needed) = (view.in_sync(), min_in_sync(topic, number));
+        let in_sync = view.in_sync();
+        let needed = min_in_sync(topic, number);
         self.led += 1;
         self.under_replicated += usize::from(in_sync < assignment.replicas.len());
         self.under_min_in_sync += usize::from(in_sync < needed);

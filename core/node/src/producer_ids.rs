@@ -91,7 +91,8 @@ impl ProducerIds {
     /// `COORDINATOR_NOT_AVAILABLE` when the ids are used up, until another range is reserved.
     pub fn next(&self) -> Result<ProducerId, ErrorCode> {
         let next = self.left.lock().as_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?.next();
-        let (first, mask) = (self.broker << (START_BITS + COUNTER_BITS), self.mask.get().unwrap_or(&0));
+        let first = self.broker << (START_BITS + COUNTER_BITS);
+        let mask = self.mask.get().unwrap_or(&0);
         let id = next.map(|next| ((first | next) ^ mask).cast_signed());
         id.ok_or(ErrorCode::CoordinatorNotAvailable)
     }
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn ids_of_two_starts_differ() {
-        let (first, second) = (ids(0, 1, 0), ids(0, 2, 0));
+        let first = ids(0, 1, 0);
+        let second = ids(0, 2, 0);
         assert_eq!(first.next(), Ok(1 << 24));
         assert_eq!(first.next(), Ok((1 << 24) + 1));
         assert_eq!(second.next(), Ok(2 << 24));
@@ -175,7 +177,8 @@ mod tests {
     fn no_id_lies_in_a_range_of_a_release_without_masks() {
         let was_reachable = |id: ProducerId| (id >> 24) % (1 << 19) < 1 << 18;
         for (cluster, number) in (0..100).flat_map(|cluster| [0, 1, (1 << 18) - 1].map(|number| (cluster, number))) {
-            let (old, new) = (ids(511, number, 0), ProducerIds::new(BrokerId(511)));
+            let old = ids(511, number, 0);
+            let new = ProducerIds::new(BrokerId(511));
             new.begin_in(&cluster.to_string(), number);
             for _start_then_reserved_range in 0..2 {
                 assert!(old.next().is_ok_and(was_reachable));

@@ -101,7 +101,9 @@ impl BothTiers<'_> {
         committed_only: bool,
         local: impl Fn(&LogView, Offset) -> Result<(Slice, Vec<AbortedTransaction>), ReadError>,
     ) -> Result<(Slice, Vec<AbortedTransaction>), RemoteReadError> {
-        let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
+        let log = &self.view.log;
+        let reader = &self.front.remote;
+        let now = self.now;
         loop {
             let (slice, aborted) = match local(log, from) {
                 Ok(read) => return Ok(read),
@@ -119,7 +121,9 @@ impl BothTiers<'_> {
 
     /// Continues a search by timestamp below `upto`.
     pub(crate) fn search(&mut self, search: &mut Search, upto: Offset) -> Result<ByTime, RemoteReadError> {
-        let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
+        let log = &self.view.log;
+        let reader = &self.front.remote;
+        let now = self.now;
         // The local search comes first. A segment that leaves the disk meanwhile is then searched in the store.
         let local = match search.since() {
             Some(timestamp) => log.offset_for_timestamp(timestamp, upto)?,
@@ -136,8 +140,11 @@ impl BothTiers<'_> {
     #[cold]
     #[inline(never)]
     fn remote<T>(&mut self, read: impl FnOnce(&RemoteLog<'_>) -> Result<T, Miss>) -> Result<T, RemoteReadError> {
-        let (image, partition, log) = (self.front.directory.image(), self.view.partition, &self.view.log);
-        let (offsets, tiered) = (log.log_start()..log.local_start(), log.tiered());
+        let image = self.front.directory.image();
+        let partition = self.view.partition;
+        let log = &self.view.log;
+        let offsets = log.log_start()..log.local_start();
+        let tiered = log.tiered();
         // If the folder is gone, the replica is about to raise its log start offset (rule B15).
         let topic = image.topic_by_id(partition.topic).ok_or(ReadError::Remote)?;
         let tier = topic.settings.tier.as_ref().filter(|tier| tier.folder == tiered.folder).ok_or(ReadError::Remote)?;
@@ -145,7 +152,8 @@ impl BothTiers<'_> {
         let restored_in = if tier.is_restored { millrace_types::restore_epoch(topic.first_generation) } else { 0 };
         let Downloads { awaited, retry } = self.downloads;
         let awaited = awaited.get_or_insert_default();
-        let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset));
+        let consumer = self.consumer;
+        let epoch_at = &|offset| log.epoch_at(offset);
         let client = self.client;
         let owner = &|| client.map_or(Owner::Broker, |client| client.owner(&image));
         let remote = RemoteLog { consumer, owner, partition, folder, restored_in, offsets, tiered, epoch_at };

@@ -137,7 +137,8 @@ impl Responses {
         }
         // Read the clock and the generation before building, not after. The state may change during the build, and
         // requests that arrive after such a change must treat this response as stale.
-        let (begun, generation) = (self.next_moment(), generation());
+        let begun = self.next_moment();
+        let generation = generation();
         let body = build()?;
         self.keep(CachedResponse { question: question.clone(), body: body.clone(), begun, generation, used: true });
         Ok(body)

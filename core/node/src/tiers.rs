@@ -106,11 +106,13 @@ impl TierTotals {
     #[must_use]
     pub fn of(front: &FrontState, now: Instant) -> Self {
         let directory = &front.directory;
-        let (image, mut all) = (directory.image(), Self::default());
+        let image = directory.image();
+        let mut all = Self::default();
         if !needs_store(&image) {
             return all;
         }
-        (all.problem, all.purge_failure) = (directory.store().doubt(), directory.store().purge_failure());
+        all.problem = directory.store().doubt();
+        all.purge_failure = directory.store().purge_failure();
         let interval = Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs());
         all.points = (directory.store().points(), PointStatus::limit(interval));
         all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());

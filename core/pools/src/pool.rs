@@ -179,7 +179,8 @@ impl Pool {
     /// The current state. This visits all accounts.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let (largest, size) = (self.largest(), self.size());
+        let largest = self.largest();
+        let size = self.size();
         Usage {
             size,
             used: self.used(),
@@ -239,7 +240,8 @@ impl Account {
 
     /// Adds a `change` that wraps around if it is negative.
     fn add(&self, change: usize) {
-        let (held, size) = (self.0.held.fetch_add(change, Relaxed).wrapping_add(change), self.pool().size());
+        let held = self.0.held.fetch_add(change, Relaxed).wrapping_add(change);
+        let size = self.pool().size();
         let excess = held.saturating_sub(size - size / (self.pool().factor() + 1));
         let mut more = 0;
         if excess != self.0.excess.load(Relaxed) {

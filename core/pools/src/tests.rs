@@ -9,7 +9,8 @@ fn user(pool: &Pool, name: impl ToString) -> Account {
 }
 
 fn fill(account: &Account) -> Charge {
-    let (room, mut charge) = (account.room(), account.charge(0));
+    let room = account.room();
+    let mut charge = account.charge(0);
     while charge.grow(1).is_ok() {}
     assert_eq!(charge.amount(), room, "small steps get as much as one large step");
     charge
@@ -49,7 +50,8 @@ fn three_places_suffice_for_two_users_and_the_broker() {
 
 #[test]
 fn owners_that_keep_asking_end_with_equal_parts() {
-    let (pool, mut random) = (Pool::new(Kind::Requests, 1_000), Random::new(1));
+    let pool = Pool::new(Kind::Requests, 1_000);
+    let mut random = Random::new(1);
     let mut held = [0, 1, 2].map(|name| fill(&user(&pool, name)));
     for _ in 0..10_000 {
         let charge = &mut held[random.below(3)];
@@ -62,7 +64,8 @@ fn owners_that_keep_asking_end_with_equal_parts() {
 #[test]
 fn stored_data_is_counted_above_the_size_and_follows_its_owner() {
     let pool = Pool::new(Kind::Keys, 100);
-    let (red, blue) = (user(&pool, "red"), user(&pool, "blue"));
+    let red = user(&pool, "red");
+    let blue = user(&pool, "blue");
     let mut stored = red.charge(500);
     assert_eq!(red.take(1).unwrap_err().held, 500);
     assert_eq!(blue.room(), 8, "the others keep their reserve");

@@ -85,7 +85,8 @@ impl Configuration {
         let mut first = Self::first(voters);
         if !first.voters.is_empty() {
             // With epoch 0 the configuration would count as forced, and its first election could give up records.
-            (first.id.generation, first.id.epoch) = (generation, restore_epoch(generation));
+            first.id.generation = generation;
+            first.id.epoch = restore_epoch(generation);
         }
         first
     }

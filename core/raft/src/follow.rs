@@ -64,7 +64,8 @@ impl Raft {
                 self.take_response(end, response, out);
             }
             FetchBody::Records { epoch_markers, spans, .. } => {
-                let (from, end) = (self.state.log.end(), self.state.log.end_with(epoch_markers, spans));
+                let from = self.state.log.end();
+                let end = self.state.log.end_with(epoch_markers, spans);
                 if end == from {
                     return self.take_response(end, response, out);
                 }
@@ -165,7 +166,8 @@ impl State {
     /// Whether the response has records from a log that may have removed other tombstones or transaction markers than
     /// the log from which this replica has copied so far.
     fn changes_source(&self, response: &FetchResponse) -> bool {
-        let (source, end) = (response.compacted, self.log.end());
+        let source = response.compacted;
+        let end = self.log.end();
         let is_other = match self.copying.since(self.epoch(), end) {
             Some(since) => source.purged == 0 || source.removals != since,
             None => end < source.purged,
@@ -184,7 +186,8 @@ impl State {
     /// Drops the records that diverge from the leader's log. `epoch` is the last epoch that the logs may share, and
     /// `end` is its end offset on the leader.
     fn drop_diverging(&mut self, epoch: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
-        let (before, needed) = (self.log.end(), self.needed_by_compaction());
+        let before = self.log.end();
+        let needed = self.needed_by_compaction();
         let left = self.log.truncate_to_leader(epoch, end);
         // Below the local start there is no segment to truncate, and no producer state to go on from (rule B7).
         let is_remote = left.offset < self.log.tiers().local_start;

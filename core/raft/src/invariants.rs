@@ -21,7 +21,8 @@ impl Raft {
         if let Some(violation) = self.violation() {
             return Err(Violation(violation.invariant.formula()));
         }
-        let (log, epochs) = (&self.state.log, self.state.log.epochs());
+        let log = &self.state.log;
+        let epochs = self.state.log.epochs();
         holds(log.start() <= log.high_watermark(), "log start <= high watermark")?;
         holds(epochs.is_ordered(), "e1 < e2 => start(e1) <= start(e2)")?;
         holds(epochs.starts().all(|known| known.start <= log.end()), "an epoch begins at or below the log end")?;
@@ -45,8 +46,10 @@ impl Raft {
     }
 
     fn check_leader(&self, leader: &Leader) -> Result<(), Violation> {
-        let (state, log) = (&self.state, &self.state.log);
-        let (start, commit) = (leader.start(), leader.commit());
+        let state = &self.state;
+        let log = &self.state.log;
+        let start = leader.start();
+        let commit = leader.commit();
         holds(log.epochs().latest() == state.epoch(), "a leader's last epoch is its own")?;
         holds(log.epochs().start_of(state.epoch()) == Some(start), "its epoch begins where its log ended")?;
         holds(!state.is_witness() && !state.is_recovering(), "a leader holds the log")?;

@@ -68,7 +68,8 @@ impl Raft {
         if self.violation().is_some() {
             return;
         }
-        let (before, first_effect) = (self.state.log_state(), out.len());
+        let before = self.state.log_state();
+        let first_effect = out.len();
         self.dispatch(now, event, out);
         if self.state.require(self.state.log_state().check(&before)) {
             self.assert_invariants();
@@ -228,7 +229,8 @@ impl Raft {
 
     /// The one place where the role changes.
     pub(crate) fn transition(&mut self, next: Role) {
-        let (from, to) = (self.role.kind(), next.kind());
+        let from = self.role.kind();
+        let to = next.kind();
         debug_assert!(from.may_become(to), "{from:?} may not become {to:?}");
         if matches!(to, RoleKind::Follower | RoleKind::Leader) {
             self.state.election.leader_found();
@@ -255,7 +257,8 @@ impl Raft {
 
     /// Reports changes of the state to the host.
     fn publish(&mut self, out: &mut Vec<Effect>) {
-        let (epoch, leader) = (self.state.epoch(), self.leader());
+        let epoch = self.state.epoch();
+        let leader = self.leader();
         let leadership = (epoch, leader, self.role.kind());
         if std::mem::replace(&mut self.published.leadership, leadership) != leadership {
             out.push(Effect::Leadership { epoch, leader });

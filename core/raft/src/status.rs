@@ -165,7 +165,8 @@ impl Raft {
     /// or the other way round. Returns `false` while a newer configuration is being persisted.
     #[must_use]
     pub fn is_outside(&self) -> bool {
-        let (key, configuration) = (self.state.key(), self.state.configuration());
+        let key = self.state.key();
+        let configuration = self.state.configuration();
         let is_named = configuration.is_member(key) && self.state.is_witness() == configuration.is_witness(key);
         !is_named && !self.state.members.is_changing()
     }

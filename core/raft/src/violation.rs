@@ -87,7 +87,8 @@ impl Invariant {
     /// # Errors
     /// Returns the violation if `left > right`.
     pub fn require<T: Into<i64>>(self, left: T, right: T) -> Result<(), InvariantViolation> {
-        let (left, right) = (left.into(), right.into());
+        let left = left.into();
+        let right = right.into();
         if left <= right { Ok(()) } else { Err(InvariantViolation { invariant: self, left, right }) }
     }
 }

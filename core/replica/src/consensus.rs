@@ -38,7 +38,8 @@ fn flush_mode(log: &LogConfig) -> FlushMode {
 #[mutation(DrawAlike => u64::from(me.key.broker.0.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15))]
 pub(crate) fn seed(partition: TopicPartition, me: ReplicaInstance) -> u64 {
     let (high, low) = partition.topic.0.as_u64_pair();
-    let (number, broker) = (u64::from(partition.partition.cast_unsigned()), u64::from(me.key.broker.0.cast_unsigned()));
+    let number = u64::from(partition.partition.cast_unsigned());
+    let broker = u64::from(me.key.broker.0.cast_unsigned());
     Random::seed(&[high, low, number, broker, me.incarnation])
 }
 

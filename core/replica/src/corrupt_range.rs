@@ -114,7 +114,8 @@ impl CorruptRangeRepair {
 
     /// Goes on at once, or after a pause if the last job has achieved nothing.
     pub(crate) fn resume(&mut self, now: Instant, pauses: bool) {
-        (self.is_busy, self.due) = (false, if pauses { now.after(RETRY) } else { now });
+        self.is_busy = false;
+        self.due = if pauses { now.after(RETRY) } else { now };
     }
 
     /// Looks at the settings and sessions again.
@@ -152,7 +153,8 @@ impl CorruptRangeRepair {
         let answer = store.filter(|_| is_turn).map(|store| store.read_for_repair(now, from..upto, state, out));
         let awaits_store = match answer {
             Some(RepairAnswer::Found { records, compared, .. }) if from >= compared => {
-                (self.missing.has_tried_store, self.has_used_store) = (true, true);
+                self.missing.has_tried_store = true;
+                self.has_used_store = true;
                 return Some(CorruptRangeWork::Fill { records, may_end: self.may_end });
             }
             Some(RepairAnswer::Found { .. }) => {
@@ -270,7 +272,8 @@ impl CorruptRangeRepair {
 
     /// Notes that the missing batch has arrived, but could not be written yet.
     pub(crate) fn postponed(&mut self) {
-        (self.missing.hopeless_since, self.missing.lacking) = (None, BTreeSet::new());
+        self.missing.hopeless_since = None;
+        self.missing.lacking = BTreeSet::new();
         self.missing.has_tried_store = false;
         self.missing.borrowers.clear();
     }

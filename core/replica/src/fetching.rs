@@ -195,13 +195,15 @@ fn resumable_end(records: &Bytes, log: &LogWriter) -> Option<Offset> {
 /// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.
 fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
-    let (start, end) = (log.stored().log_start(), log.stored().log_end());
+    let start = log.stored().log_start();
+    let end = log.stored().log_end();
     for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
         // After a reset, the log start offset may lie inside the first fetched batch. The span then begins at the log
         // start offset, not at the batch's base offset.
         let holds_start = spans.is_empty() && start == end && header.base_offset < end;
         let base = if holds_start { end } else { header.base_offset };
-        let (after, epoch) = (header.last_offset() + 1, header.leader_epoch);
+        let after = header.last_offset() + 1;
+        let epoch = header.leader_epoch;
         match spans.last_mut() {
             Some(last) if last.epoch == epoch && last.end == base => last.end = after,
             Some(last) if last.end != base => break,

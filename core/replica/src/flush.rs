@@ -62,7 +62,9 @@ impl PendingFlushes {
 
     /// `work` is requested.
     pub(crate) const fn begin(&mut self, work: &FlushWork) {
-        (self.awaited, self.is_rewritten, self.is_wanted) = (Some(work.upto), work.rewritten, false);
+        self.awaited = Some(work.upto);
+        self.is_rewritten = work.rewritten;
+        self.is_wanted = false;
     }
 
     /// The flushes up to `upto` have ended.

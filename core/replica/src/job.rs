@@ -146,7 +146,8 @@ impl DiskJob {
 
     /// Returns a job for the storage threads that does the work and passes its result to `done`.
     pub fn then(self, done: impl FnOnce(JobResult) + Send + 'static) -> StorageJob {
-        let (name, is_background) = (self.name, self.is_background);
+        let name = self.name;
+        let is_background = self.is_background;
         let work = move || done(self.run());
         if is_background { StorageJob::background(name, work) } else { StorageJob::new(name, work) }
     }

@@ -21,7 +21,8 @@ pub(crate) struct Change {
 /// Publishes the current leader to the read view, and returns what changed. This replica publishes itself as the leader
 /// only once its epoch's marker and all earlier records are durable.
 pub(crate) fn publish(state: &State) -> Change {
-    let (view, raft) = (&state.view, &state.raft);
+    let view = &state.view;
+    let raft = &state.raft;
     let epoch = raft.epoch();
     let leads = state.is_ready_to_lead();
     // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark, and whether it
@@ -30,7 +31,8 @@ pub(crate) fn publish(state: &State) -> Change {
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;
     let leader = raft.leader().filter(|leader| leads || *leader != me).map(|leader| leader.broker);
-    let (changes, led) = (view.changes(), state.leads());
+    let changes = view.changes();
+    let led = state.leads();
     if leads && view.led_epoch() != epoch {
         view.set_nonces(raft);
     }

@@ -147,7 +147,8 @@ impl Members {
             return None;
         }
         let members = state.raft.configuration();
-        let (is_reachable, has_caught_up) = (|key| state.raft.is_reachable(key), |key| state.raft.has_caught_up(key));
+        let is_reachable = |key| state.raft.is_reachable(key);
+        let has_caught_up = |key| state.raft.has_caught_up(key);
         let is_long_absent = |key| state.raft.is_long_absent(key, now.instant);
         let known = || MemberView {
             members,
@@ -174,7 +175,8 @@ impl Members {
         if self.tried == Some(members.id) && self.retry_at > now.instant && !state.raft.is_pause_reached() {
             return None;
         }
-        (self.tried, self.retry_at) = (Some(members.id), now.instant.after(RETRY));
+        self.tried = Some(members.id);
+        self.retry_at = now.instant.after(RETRY);
         tracing::debug!(partition = %state.partition(), ?step, "membership change step");
         match step {
             Step::Take(change) => Some(Event::Change(change)),

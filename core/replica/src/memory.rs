@@ -114,7 +114,8 @@ impl ReplicaMemory {
     #[must_use]
     pub fn new(pools: &Pools, owner: &Owner) -> Self {
         let [producers, keys] = [Kind::Producers, Kind::Keys].map(|kind| pools.get(kind).account(owner).charge(0));
-        let (idle, check_at) = (Idle::UNKNOWN, Instant::ZERO);
+        let idle = Idle::UNKNOWN;
+        let check_at = Instant::ZERO;
         Self { producers, keys, idle, told_idle_below: 0, sent: None, check_at, full: Vec::new() }
     }
 
@@ -153,7 +154,10 @@ impl ReplicaMemory {
         log: &mut LogWriter,
     ) -> Option<MemoryReport> {
         if epoch != self.idle.epoch {
-            (self.told_idle_below, self.sent, self.check_at, self.full) = (0, None, now, Vec::new());
+            self.told_idle_below = 0;
+            self.sent = None;
+            self.check_at = now;
+            self.full = Vec::new();
         }
         self.full.retain(|(.., until)| now < *until);
         let has_ended = self.idle.follow(now, epoch, log.high_watermark(), log.stored().log_end());
@@ -169,7 +173,8 @@ impl ReplicaMemory {
         self.count_producers(idle_below, log);
 
         let before = self.sent.take();
-        let (epoch, has_producers) = (epoch.filter(|_| !leads)?, self.producers.amount() > 0);
+        let epoch = epoch.filter(|_| !leads)?;
+        let has_producers = self.producers.amount() > 0;
         let lacks_producers = has_producers && !self.has_room(log);
         let lacks_keys = keys > 0 && self.keys.account().room() == 0;
         let report = MemoryReport { epoch, lacks_producers, lacks_keys, idle_below: 0 };
@@ -216,7 +221,8 @@ impl ReplicaMemory {
 
     /// Whether idle producers expire. That is well before the limits, so that a steady flow of new ones is not refused.
     fn is_crowded(&self, log: &LogWriter) -> bool {
-        let (account, most) = (self.producers.account(), log.stored().config().max_producers);
+        let account = self.producers.account();
+        let most = log.stored().config().max_producers;
         account.room() < account.held() / 4 + PRODUCER_BYTES || log.stored().producer_count() >= most - most / 4
     }
 
@@ -265,10 +271,12 @@ impl ReplicaMemory {
             return Ok(());
         }
         self.count_producers(self.idle.below, log);
-        let (account, most) = (self.producers.account(), log.stored().config().max_producers);
+        let account = self.producers.account();
+        let most = log.stored().config().max_producers;
         // A producer whose batch was refused must be able to abort. All owners share the excess, since each topic can
         // be one.
-        let (used, size) = (account.pool().used(), account.pool().size());
+        let used = account.pool().used();
+        let size = account.pool().size();
         let may_exceed = is_marker && used.saturating_sub(size) < size / 4;
         let reason = if account.room() < PRODUCER_BYTES && !may_exceed {
             account.refuse().to_string()

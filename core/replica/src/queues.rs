@@ -77,7 +77,9 @@ impl Queues {
 
     /// Forgets all that was found under the previous settings.
     pub(crate) fn begin_again(&mut self) {
-        (self.expired, self.measured, self.round) = (None, None, None);
+        self.expired = None;
+        self.measured = None;
+        self.round = None;
     }
 
     pub(crate) fn answered(&mut self, question: &QueueQuestion, jobs: Option<UnfinishedJobs>) {
@@ -116,7 +118,8 @@ impl Queues {
         let answers = || config.names.iter().map(|name| (name, round.answers.get(name).copied().flatten()));
         let largest = answers().filter_map(|(name, jobs)| Some((backlog_bytes(jobs?, state), name))).max();
         let start = answers().try_fold(Offset::MAX, |start, (_, jobs)| Some(start.min(jobs?.start)));
-        let (limit, partition) = (config.max_bytes, state.partition());
+        let limit = config.max_bytes;
+        let partition = state.partition();
         self.measured = None;
         if let Some((bytes, queue)) = largest.filter(|(bytes, _)| *bytes > limit) {
             if state.view.queue_refusal().is_none() {
@@ -164,7 +167,8 @@ fn backlog_bytes(jobs: UnfinishedJobs, state: &State) -> u64 {
 /// Estimates the size of the records from `offset` on, in both tiers.
 fn bytes_from(offset: Offset, state: &State) -> u64 {
     let log = state.log.stored();
-    let (start, offset) = (log.log_start(), offset.max(log.log_start()));
+    let start = log.log_start();
+    let offset = offset.max(log.log_start());
     let stored = state.view.tier_status().and_then(|status| status.remote_bytes).unwrap_or(0);
     let remote = fraction(stored, log.local_start() - offset, log.tiered().offset - start);
     remote.saturating_add(log.estimate_bytes_from(offset))

@@ -100,7 +100,8 @@ impl Reopening {
         if matches!(attempts.step, Step::Online(since) if since.after(PROBATION) <= now) {
             attempts.backoff = Backoff::default();
         }
-        let (cause, is_passing) = (failure.to_string(), failure.is_passing());
+        let cause = failure.to_string();
+        let is_passing = failure.is_passing();
         attempts.step = if is_passing { Step::Paused(now.after(attempts.backoff.pause())) } else { Step::Final };
         if attempts.reported == cause {
             return;

@@ -447,7 +447,8 @@ impl Core for Replica {
     type Effect = ReplicaEffect;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
-        let (before, first_effect) = (StateBefore::of(&self.state), out.len());
+        let before = StateBefore::of(&self.state);
+        let first_effect = out.len();
         self.route(now, event, out);
         if self.state.reported_violation(&before).is_none() {
             self.settle(now, out);

@@ -70,7 +70,8 @@ impl Reservation {
             return true;
         }
         let pause = self.wait.map_or(PROBE.0, |wait| (wait.pause * 2).min(PROBE.1));
-        let (check_at, probe_at) = (now.instant.after(CHECK), now.instant.after(pause));
+        let check_at = now.instant.after(CHECK);
+        let probe_at = now.instant.after(pause);
         self.wait = Some(Wait { bytes, check_at, probe_at, pause });
         false
     }

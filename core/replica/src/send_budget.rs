@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn records_on_their_way_count_until_they_are_queued() {
-        let (near, far) = (BrokerId(1), BrokerId(2));
+        let near = BrokerId(1);
+        let far = BrokerId(2);
         let send_budget = SendBudget::new(100);
         send_budget.leave(near, 60);
         send_budget.set_queued(near, 39);

@@ -97,7 +97,8 @@ impl DelayedResponses {
         self.warming.retain(|_, waiting| waiting.to != to);
         self.crowded.remove(&to);
         self.windows.follow(&state.raft);
-        let (send_budget, in_sync) = (&self.windows.send_budget, || state.raft.in_sync_full().contains(&to));
+        let send_budget = &self.windows.send_budget;
+        let in_sync = || state.raft.in_sync_full().contains(&to);
         let is_full = send_budget.is_full(to.broker, false) && (send_budget.is_full(to.broker, true) || !in_sync());
         if is_full || self.windows.is_closed(to.broker, state.raft.streams_backlog(to)) {
             self.crowded.insert(to, (now.instant.after(ROOM_PAUSE), response));
@@ -258,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_response_is_outdated_if_its_records_were_compacted_while_it_waited() {
-        let (built, now) = (Compacted::default(), Compacted { compared: 10, ..Compacted::default() });
+        let built = Compacted::default();
+        let now = Compacted { compared: 10, ..Compacted::default() };
         assert!(is_outdated(9, built, now));
         assert!(!is_outdated(10, built, now) && !is_outdated(9, now, now));
         assert!(is_outdated(9, Compacted { cleaned: 10, ..now }, now));

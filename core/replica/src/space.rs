@@ -125,7 +125,8 @@ impl DiskSpace {
     /// Publishes the disk's total and free space, in bytes.
     pub fn refresh(&self, total: u64, free: u64) {
         let mut stats = self.lock();
-        (stats.total, stats.free) = (total, free);
+        stats.total = total;
+        stats.free = free;
     }
 
     /// Publishes the bytes that the emergency reserve lacks.

@@ -120,8 +120,10 @@ impl Tiering {
         state: &State,
         out: &mut Vec<ReplicaEffect>,
     ) -> RepairAnswer {
-        let (epochs, recovered) = (epoch_marks(&state.raft), restore_epoch(state.raft.newest_generation()));
-        let (log, is_verified) = (state.log.stored(), self.store.is_verified());
+        let epochs = epoch_marks(&state.raft);
+        let recovered = restore_epoch(state.raft.newest_generation());
+        let log = state.log.stored();
+        let is_verified = self.store.is_verified();
         let context = RepairContext { now, log, epochs: &epochs, recovered, is_verified };
         let (answer, call) = self.repair.get_or_insert_default().read(offsets, &context);
         out.extend(call.map(|request| ReplicaEffect::Store { ticket: StoreTicket::Repair, lane: Lane::Read, request }));
@@ -130,15 +132,18 @@ impl Tiering {
 
     /// Takes the request of a restore point to the uploader (rule B20).
     pub(crate) fn anchor(&mut self, mut want: Box<ManifestRequest>, state: &mut State) -> PointAnswer {
-        let (log, extent) = (state.log.stored(), &mut want.extent);
+        let log = state.log.stored();
+        let extent = &mut want.extent;
         let last = state.view.log.epoch_at(extent.end - 1);
         if log.log_end() < extent.end || last.zip(extent.last_epoch).is_some_and(|(own, measured)| own != measured) {
             return PointAnswer::Overtaken;
         }
         // A deletion that the measured leader had begun may have been lost in an election.
         extent.start = extent.start.min(log.log_start());
-        let (end, copies) = (extent.end, log.config().tier.as_ref().is_some_and(|tier| tier.copies));
-        let (is_open, is_unflushed) = (state.view.log.last_stable_offset() < end, log.final_end() < end);
+        let end = extent.end;
+        let copies = log.config().tier.as_ref().is_some_and(|tier| tier.copies);
+        let is_open = state.view.log.last_stable_offset() < end;
+        let is_unflushed = log.final_end() < end;
         let uploader = self.uploader.as_mut().filter(|uploader| uploader.term().1 == state.raft.epoch());
         if !copies && uploader.as_ref().and_then(|one| one.confirmed()).is_some_and(|manifest| manifest.end() < end) {
             return PointAnswer::Overtaken;
@@ -191,7 +196,8 @@ impl Tiering {
 
     /// Does all that is due. The log is writable and not being truncated.
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
-        let (log, known) = (state.log.stored(), state.log.tier_state());
+        let log = state.log.stored();
+        let known = state.log.tier_state();
         self.repair.take_if(|reader| !is_corrupt && !reader.is_calling());
         let has_remote = known.local_start > log.log_start();
         if known.tiered.folder == TierState::UNKNOWN_FOLDER {
@@ -227,7 +233,8 @@ impl Tiering {
 
     /// The report for the consensus.
     pub(crate) fn tiers(&self, state: &State) -> Tiers {
-        let (log, TierState { tiered, local_start }) = (state.log.stored(), state.log.tier_state());
+        let log = state.log.stored();
+        let TierState { tiered, local_start } = state.log.tier_state();
         let settings = log.config().tier.as_ref().filter(|tier| tier.folder == tiered.folder);
         let may_skip =
             state.is_elected() && self.store.is_verified() && settings.is_some_and(|tier| !tier.keeps_all_local);
@@ -237,7 +244,8 @@ impl Tiering {
     }
 
     fn seal_if_due(&mut self, now: Now, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
-        let (log, base) = (state.log.stored(), state.log.stored().sealed_end());
+        let log = state.log.stored();
+        let base = state.log.stored().sealed_end();
         let filling = self.filling.filter(|(filled, _)| *filled == base).unwrap_or((base, now.instant));
         self.filling = (settings.copies && log.log_end() > base.max(log.local_start())).then_some(filling);
         let usual = settings.segment_ms.unsigned_abs().max(log.least_segment_ms());
@@ -249,12 +257,15 @@ impl Tiering {
     }
 
     fn upload(&mut self, now: Now, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
-        let (raft, log) = (&state.raft, state.log.stored());
+        let raft = &state.raft;
+        let log = state.log.stored();
         let has_work = state.leads() && raft.latest().is_some() && log.log_end() > 0;
         let Some(deleted) = raft.deleted_everywhere().filter(|_| has_work) else { return };
         let new = || Box::new(Uploader::new(settings, log.partition().partition, raft.epoch()));
-        let (is_compacting, check_interval) = (state.log.is_compacting(), state.log.check_interval());
-        let (epochs, recovered) = (&|| epoch_marks(raft), restore_epoch(raft.newest_generation()));
+        let is_compacting = state.log.is_compacting();
+        let check_interval = state.log.check_interval();
+        let epochs = &|| epoch_marks(raft);
+        let recovered = restore_epoch(raft.newest_generation());
         let context = UploadContext {
             now,
             log,
@@ -298,7 +309,8 @@ impl Tiering {
         is_corrupt: bool,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        let (log, known) = (state.log.stored(), state.log.tier_state());
+        let log = state.log.stored();
+        let known = state.log.tier_state();
         if settings.keeps_all_local || known.tiered.folder != settings.folder || known != log.tier_state() {
             return;
         }
@@ -332,7 +344,9 @@ impl Tiering {
         if !state.leads() {
             return state.view.set_tier_status(None);
         }
-        let (log, tiered, uploader) = (state.log.stored(), state.log.tier_state().tiered, self.uploader.as_deref());
+        let log = state.log.stored();
+        let tiered = state.log.tier_state().tiered;
+        let uploader = self.uploader.as_deref();
         let from = if settings.copies { tiered.offset_in(settings.folder) } else { Offset::MAX };
         let doubt = self.store.doubt();
         if doubt.is_some() {
@@ -345,7 +359,8 @@ impl Tiering {
         if is_shown && state.view.tier_status().is_some_and(|status| status.problem == problem) {
             return;
         }
-        let (manifest, waiting) = (uploader.and_then(Uploader::confirmed), log.sealed_from(from));
+        let manifest = uploader.and_then(Uploader::confirmed);
+        let waiting = log.sealed_from(from);
         let ago = |time| u64::try_from(now.wall.saturating_sub(time)).unwrap_or(0).saturating_mul(1_000);
         state.view.set_tier_status(Some(TierStatus {
             remote_bytes: if log.log_end() == 0 { Some(0) } else { manifest.map(Manifest::bytes) },
@@ -365,7 +380,8 @@ fn epoch_marks(raft: &Raft) -> Vec<EpochMark> {
 
 /// The tiered offset of a follower. While it is behind, the offset rises once for each segment and not for each fetch.
 fn learned(state: &State) -> Option<Tiered> {
-    let (learned, held) = (state.raft.learned_tiered()?, state.raft.high_watermark());
+    let learned = state.raft.learned_tiered()?;
+    let held = state.raft.high_watermark();
     let offset = if learned.offset <= held { learned.offset } else { state.log.stored().segment_start(held) };
     Some(Tiered { offset, ..learned })
 }

@@ -113,7 +113,8 @@ mod tests {
 
     /// Each reading has its second, and the time and restoration in the object. The peer's restoration is 7.
     fn verdicts<const N: usize>(readings: [(u64, Option<(Timestamp, u64)>); N]) -> [Verdict; N] {
-        let (mut watch, period) = (Watch::default(), Duration::from_secs(1));
+        let mut watch = Watch::default();
+        let period = Duration::from_secs(1);
         readings.map(|(second, read)| {
             let beat = read.map(|(time, restoration)| Heartbeat { period, time, writer: (BrokerId(1), restoration) });
             let content = beat.map(|beat| Bytes::from(beat.to_string()));

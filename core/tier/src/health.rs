@@ -102,7 +102,9 @@ impl PointStatus {
 
     /// Notes a point that had `age` at the time `at`.
     pub fn found(&mut self, at: Instant, age: Duration) {
-        (self.since, self.exists, self.problem) = (self.since.and(Some((at, age))), true, None);
+        self.since = self.since.and(Some((at, age)));
+        self.exists = true;
+        self.problem = None;
         self.is_unknown = false;
     }
 
@@ -110,7 +112,8 @@ impl PointStatus {
     /// restart hides an old point.
     pub fn miss(&mut self, now: Instant, timeout: Duration, interval: Duration) {
         if !self.exists && !self.is_unknown && self.age(now).is_some_and(|age| age >= timeout) {
-            (self.since, self.is_unknown) = (Some((now, Self::limit(interval) + Duration::from_secs(1))), true);
+            self.since = Some((now, Self::limit(interval) + Duration::from_secs(1)));
+            self.is_unknown = true;
         }
     }
 
@@ -231,7 +234,8 @@ impl StoreHealth {
     }
 
     pub(crate) fn permit_merge(&self, bytes: u64) -> Option<MergePermit> {
-        let (before, permit) = (self.merging.fetch_add(bytes, Relaxed), MergePermit(Arc::clone(&self.merging), bytes));
+        let before = self.merging.fetch_add(bytes, Relaxed);
+        let permit = MergePermit(Arc::clone(&self.merging), bytes);
         (before + bytes <= MAX_MERGING).then_some(permit)
     }
 

@@ -32,10 +32,14 @@ impl Joined {
         let Some(last) = Walk::new(bytes).take_while(|batch| batch.header.last_offset() < source.end).last() else {
             return;
         };
-        let (len, end) = (len_of(&bytes[..last.end()]), last.header.last_offset() + 1);
-        let (own, blocks, aborted) = (&mut self.entry, &mut self.footer.blocks, &mut self.footer.aborted);
+        let len = len_of(&bytes[..last.end()]);
+        let end = last.header.last_offset() + 1;
+        let own = &mut self.entry;
+        let blocks = &mut self.footer.blocks;
+        let aborted = &mut self.footer.aborted;
         if blocks.is_empty() {
-            (own.base, own.max_timestamp) = (own.end.max(source.base), -1);
+            own.base = own.end.max(source.base);
+            own.max_timestamp = -1;
         }
         // The later object knows better where a transaction ends, since the earlier may be of a truncated log.
         let added = footer.aborted.iter().filter(|one| one.first_offset < end && one.marker_offset >= block.base);
@@ -53,7 +57,9 @@ impl Joined {
             }
             None => blocks.push(Block { position: own.bytes, len, ..*block }),
         }
-        (own.end, own.bytes, own.stored_at) = (end, own.bytes + len, source.stored_at);
+        own.end = end;
+        own.bytes = own.bytes + len;
+        own.stored_at = source.stored_at;
         own.max_timestamp = own.max_timestamp.max(block.max_timestamp);
         self.batches.extend_from_slice(&bytes[..last.end()]);
     }

@@ -199,7 +199,8 @@ pub struct Manifest {
 impl Manifest {
     /// A manifest without records, which spares the same names as this one.
     pub(crate) fn emptied(&self) -> Self {
-        let (unexplained, anchors) = (self.unexplained.clone(), self.anchors.clone());
+        let unexplained = self.unexplained.clone();
+        let anchors = self.anchors.clone();
         Self { spared: self.spared, unexplained, anchors, ..Self::default() }
     }
 
@@ -361,9 +362,13 @@ mod tests {
 
     #[test]
     fn the_format_is_that_of_earlier_releases() {
-        let (name, old) = (Name { epoch: 1, counter: 2 }, Entry { max_timestamp: 6, stored_at: 7, ..entry(4, 3, 5) });
-        let (page, epochs) = (Page::of(name, &[old]).unwrap(), vec![EpochMark { epoch: 1, start: 2, nonce: 9 }]);
-        let (pages, entries, spared) = (vec![page], vec![entry(3, 5, 9)], Some((name, 8)));
+        let name = Name { epoch: 1, counter: 2 };
+        let old = Entry { max_timestamp: 6, stored_at: 7, ..entry(4, 3, 5) };
+        let page = Page::of(name, &[old]).unwrap();
+        let epochs = vec![EpochMark { epoch: 1, start: 2, nonce: 9 }];
+        let pages = vec![page];
+        let entries = vec![entry(3, 5, 9)];
+        let spared = Some((name, 8));
         let first = Manifest { log_start: 4, copied_at: 5, compared: 6, purged: 7, ..Manifest::default() };
         let manifest = Manifest { epochs, pages, entries, spared, ..first };
         let blocks = vec![crate::object::Block { base: 1, position: 2, len: 3, max_timestamp: 4, checksum: 5 }];

@@ -107,8 +107,10 @@ millrace_types::layout!(
         .put(&want.floor)
         .put(&want.check),
     |from, name| {
-        let (extent, needed, published, taker) =
-            (from.get(name)?, from.get(name)?, from.get::<Vec<Name>>(name)?, from.get(name)?);
+        let extent = from.get(name)?;
+        let needed = from.get(name)?;
+        let published = from.get::<Vec<Name>>(name)?;
+        let taker = from.get(name)?;
         // Earlier releases end here.
         let (floor, check) =
             if from.rest().is_empty() { (published.iter().min().copied(), 0) } else { from.get(name)? };

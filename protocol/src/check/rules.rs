@@ -11,7 +11,8 @@ use crate::record::RecordError;
 
 /// Checks the batch's length and checksum, and that no bytes follow the batch in `records`.
 pub(super) fn check_extent(header: &BatchHeader, records: &Bytes, limits: &BatchLimits) -> Result<(), BatchError> {
-    let (size, available) = (header.size(), records.len());
+    let size = header.size();
+    let available = records.len();
     if size > available {
         return Err(BatchError::Truncated { size, available });
     }
@@ -81,7 +82,8 @@ pub(super) fn check_records(
     // Saturate: an overflowing sum could otherwise wrap around into the allowed range of timestamps.
     let timestamp_of = |record: &RawRecord<'_>| header.base_timestamp.saturating_add(record.timestamp_delta);
     let mut rest = records;
-    let (mut max_timestamp, mut is_numbered) = (-1, true);
+    let mut max_timestamp = -1;
+    let mut is_numbered = true;
     for at in 0..header.records {
         let record = RawRecord::take(&mut rest).ok();
         let record = record.filter(RawRecord::has_valid_headers);
@@ -112,7 +114,8 @@ pub(super) fn check_records(
 /// Writes well-formed `records` anew, with offsets from 0, and makes the first one's timestamp the base in `header`.
 #[cold]
 pub(super) fn renumber(header: &mut BatchHeader, mut records: &[u8]) -> Vec<u8> {
-    let (mut out, mut first) = (Vec::with_capacity(records.len()), None);
+    let mut out = Vec::with_capacity(records.len());
+    let mut first = None;
     for (at, mut record) in (0..).zip(std::iter::from_fn(|| RawRecord::take(&mut records).ok())) {
         record.offset_delta = at;
         record.put(&mut out, record.timestamp_delta.wrapping_sub(*first.get_or_insert(record.timestamp_delta)));

@@ -31,11 +31,13 @@ pub(super) fn scan(
     most: usize,
 ) -> Option<Scanned> {
     let is_stamped = limits.timestamp_type == TimestampType::LogAppendTime;
-    let (mut count, mut max_timestamp) = (0_i64, -1_i64);
+    let mut count = 0_i64;
+    let mut max_timestamp = -1_i64;
     let mut note = |timestamp_delta: i64, offset_delta: i64| {
         let timestamp = header.base_timestamp.checked_add(timestamp_delta)?;
         let is_valid = offset_delta == count && (is_stamped || limits.check_timestamp(timestamp, now).is_ok());
-        (count, max_timestamp) = (count + 1, max_timestamp.max(timestamp));
+        count = count + 1;
+        max_timestamp = max_timestamp.max(timestamp);
         is_valid.then_some(())
     };
     let left = header.codec()?.stream(payload, limits.max_decompressed().min(most), |stream| {
@@ -51,7 +53,8 @@ pub(super) fn scan(
 fn walk(stream: &mut impl BufRead, note: &mut impl FnMut(i64, i64) -> Option<()>) -> Option<()> {
     loop {
         let mut piece = stream.fill_buf().ok()?;
-        let (size, mut used) = (piece.len(), 0);
+        let size = piece.len();
+        let mut used = 0;
         if size == 0 {
             return Some(());
         }

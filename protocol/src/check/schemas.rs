@@ -17,7 +17,8 @@ impl NamedSchemas {
 
     /// Reads the `parts` of records that are well-formed. A null needs no schema.
     pub(super) fn of(mut records: &[u8], parts: [bool; 2]) -> Result<Self, BatchError> {
-        let (mut named, mut listed) = (Self::default(), 0);
+        let mut named = Self::default();
+        let mut listed = 0;
         for (at, record) in (0..).zip(std::iter::from_fn(|| RawRecord::take(&mut records).ok())) {
             for (part, bytes) in [(Part::Key, record.key), (Part::Value, record.value)] {
                 let Some(bytes) = bytes.filter(|_| parts[part as usize]) else { continue };

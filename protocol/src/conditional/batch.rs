@@ -42,7 +42,8 @@ impl KeyedBatch {
 
     /// Checks the headers of produced `records`. An error has the index of the record.
     pub(crate) fn produced(records: Bytes) -> Result<Self, (i32, Malformed)> {
-        let (mut has_conditions, mut wait) = (false, Duration::ZERO);
+        let mut has_conditions = false;
+        let mut wait = Duration::ZERO;
         for record in raw(&records) {
             let conditions = Conditions::of(&record).map_err(|cause| (record.offset_delta, cause))?;
             has_conditions |= conditions != Conditions::default();

@@ -102,7 +102,8 @@ impl Page {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
-        let (keys, bytes) = (self.keys.cast_signed(), self.bytes.cast_signed());
+        let keys = self.keys.cast_signed();
+        let bytes = self.bytes.cast_signed();
         for number in [self.end, self.complete_from, keys, bytes, self.has_more.into()] {
             put_varint(&mut out, number);
         }
@@ -122,11 +123,18 @@ impl Page {
     #[must_use]
     pub fn decode(field: &Bytes) -> Option<Self> {
         let rest = &mut &field[..];
-        let (end, complete_from, keys, bytes) = (number(rest)?, number(rest)?, number(rest)?, number(rest)?);
-        let (has_more, mut entries) = (number::<u8>(rest)? != 0, Vec::new());
+        let end = number(rest)?;
+        let complete_from = number(rest)?;
+        let keys = number(rest)?;
+        let bytes = number(rest)?;
+        let has_more = number::<u8>(rest)? != 0;
+        let mut entries = Vec::new();
         while !rest.is_empty() && entries.len() < Self::MAX_ENTRIES {
             let mut bytes = || Some(field.slice_ref(take_field(rest, "entry").ok()??));
-            let (key, value, revision, token) = (bytes()?, bytes()?, number(rest)?, number(rest)?);
+            let key = bytes()?;
+            let value = bytes()?;
+            let revision = number(rest)?;
+            let token = number(rest)?;
             let mut time = || number(rest).map(Duration::from_millis);
             let lease = if token == ABSENT { None } else { Some(Lease { token, ttl: time()?, remaining: time()? }) };
             entries.push(Entry { key, value, revision, lease });

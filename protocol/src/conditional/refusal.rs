@@ -103,7 +103,8 @@ impl Unmet {
     #[must_use]
     pub fn decode(mut field: &[u8]) -> Option<Self> {
         let mut number = || take_varint(&mut field).ok();
-        let (record, code) = (number()?.try_into().ok()?, number()?);
+        let record = number()?.try_into().ok()?;
+        let code = number()?;
         let all = [Condition::Offset, Condition::KeyOffset, Condition::Fence];
         let condition = all.into_iter().find(|condition| *condition as i64 == code)?;
         Some(Self { record, condition, expected: number()?, found: number()? })

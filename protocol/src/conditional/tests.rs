@@ -22,7 +22,8 @@ fn check(batch: Bytes) -> Result<ValidBatches, BatchError> {
 
 #[test]
 fn headers_are_read_with_and_without_compression() {
-    let (lease, wait) = (Some(Duration::from_millis(100)), Duration::from_secs(60));
+    let lease = Some(Duration::from_millis(100));
+    let wait = Duration::from_secs(60);
     let fence = Some(Fence { key: b"a:\xff", token: 3 });
     let all = Conditions { offset: Some(i64::MAX), key_offset: Some(ABSENT), fence, lease, wait: Some(wait) };
     for codec in [Codec::None, Codec::Zstd] {

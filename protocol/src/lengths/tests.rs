@@ -73,7 +73,8 @@ proptest! {
 fn every_truncation_is_refused() {
     let bits: Vec<u8> = (1..200).collect();
     for (key, versions) in apis(&REQUESTS) {
-        let (api, version) = (key as i16, *versions.end());
+        let api = key as i16;
+        let version = *versions.end();
         let body = sample::request(api, version, &bits).expect("a layout");
         for cut in 0..body.len() {
             assert!(check_request(api, version, &body[..cut]).is_err(), "{key:?} cut at {cut} of {}", body.len());

@@ -43,7 +43,8 @@ pub fn fill(message: &str, values: &[(&str, &str)]) -> String {
 
 /// Lets `change` edit each command of `message`. It gets the words after `millrace`, with their quotes.
 pub fn rewrite(message: &str, mut change: impl FnMut(&mut Vec<String>)) -> String {
-    let (mut done, mut rest) = (String::new(), message);
+    let mut done = String::new();
+    let mut rest = message;
     while let Some((before, line)) = rest.split_once(START) {
         let Some((mut words, after)) = split(line) else { break };
         change(&mut words);
@@ -55,9 +56,12 @@ pub fn rewrite(message: &str, mut change: impl FnMut(&mut Vec<String>)) -> Strin
 
 /// Returns the words up to the closing backtick, and the text after it.
 fn split(line: &str) -> Option<(Vec<String>, &str)> {
-    let (mut words, mut chars, mut is_quoted) = (vec![String::new()], line.chars(), false);
+    let mut words = vec![String::new()];
+    let mut chars = line.chars();
+    let mut is_quoted = false;
     loop {
-        let (next, last) = (chars.next()?, words.last_mut()?);
+        let next = chars.next()?;
+        let last = words.last_mut()?;
         match next {
             '`' if !is_quoted => return Some((words, chars.as_str())),
             ' ' if !is_quoted => words.push(String::new()),

@@ -64,7 +64,8 @@ impl Files {
             what,
             next_start: next_start.to_owned(),
         };
-        let (mut has_corrupt, mut has_intact) = (false, false);
+        let mut has_corrupt = false;
+        let mut has_intact = false;
         for snapshot in self.snapshots.range(..=check.end) {
             let name = file_name(*snapshot, FileKind::Snapshot);
             // A listed snapshot may be gone by now. The check has run recovery, which removes the snapshots of records
@@ -96,7 +97,8 @@ pub(super) fn judge_start_snapshot(
     dir: &Path,
     start: Offset,
 ) -> Result<Option<Finding>, DiskError> {
-    let (original, copy) = (dir.join(file_name(start, FileKind::Snapshot)), dir.join(START_SNAPSHOT));
+    let original = dir.join(file_name(start, FileKind::Snapshot));
+    let copy = dir.join(START_SNAPSHOT);
     let is_intact = read_whole(disk, &original).is_ok_and(|bytes| is_snapshot(start, &bytes));
     let damaged = match read_start_snapshot(disk, dir)? {
         Some((offset, _)) => (offset == start && !is_intact).then_some(original),

@@ -73,7 +73,8 @@ impl Comparison {
         let aborted = std::mem::take(&mut self.summary.aborted);
         let found = self.content.summary();
         if self.leaves_out_times() {
-            (self.summary.max_timestamp, self.summary.estimated) = (found.max_timestamp, found.estimated);
+            self.summary.max_timestamp = found.max_timestamp;
+            self.summary.estimated = found.estimated;
         }
         if self.summary != found {
             let of = |summary: &Summary| {
@@ -151,6 +152,7 @@ pub(super) fn scan_segment(
             comparison.verdict(markers)
         };
     }
-    let (position, next) = (content.used(), content.next());
+    let position = content.used();
+    let next = content.next();
     Ok(SegmentScan { file: path, base, following, position, next, bad: found.bad, index_file })
 }

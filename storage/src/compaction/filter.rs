@@ -90,7 +90,8 @@ impl Filter {
     }
 
     fn judge_marker(&mut self, batch: &Batch, plan: &Plan) -> BatchRetention {
-        let (header, offset) = (&batch.header, batch.header.last_offset());
+        let header = &batch.header;
+        let offset = batch.header.last_offset();
         let remains = self.unfinished.end(header);
         if remains == RemainingBatches::Batches || self.is_last_of_producer(header) {
             return BatchRetention::Keep;
@@ -109,7 +110,8 @@ impl Filter {
     }
 
     fn judge_data(&mut self, batch: &Batch, is_aborted: bool, plan: &Plan, work: &mut Work) -> BatchRetention {
-        let (header, last) = (&batch.header, batch.header.last_offset());
+        let header = &batch.header;
+        let last = batch.header.last_offset();
         let is_obsolete = last < self.mapped.end
             && self.last_offsets.as_mut().is_some_and(|offsets| !offsets.has_any(header.base_offset, last));
         if header.records == 0 || ((is_aborted || is_obsolete) && !plan.ends_log(last)) {
@@ -146,7 +148,8 @@ impl Filter {
     ) -> (Vec<i32>, Option<Timestamp>) {
         let is_tombstone = |record: &RawRecord<'_>| record.value.is_none();
         let is_needed = |record: &RawRecord<'_>| needed == Some(record.offset_delta);
-        let (mut kept, mut tombstone) = (Vec::new(), None);
+        let mut kept = Vec::new();
+        let mut tombstone = None;
         for mut chunk in records.chunks() {
             self.remove_superseded(header, &mut chunk);
             if !self.has_unreadable {

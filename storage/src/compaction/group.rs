@@ -45,7 +45,8 @@ impl Group {
         let swap = Swap::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
         let mut later = segments.into_iter();
         let Some(segment) = later.next() else { return Ok(None) };
-        let (reader, aborted) = (Reader::new(segment.clone(), plan.start), Aborted::of(&segment, &plan.view)?);
+        let reader = Reader::new(segment.clone(), plan.start);
+        let aborted = Aborted::of(&segment, &plan.view)?;
         let is_writing = later.len() > 0;
         Ok(Some(Self {
             swap,

@@ -74,7 +74,8 @@ impl KeyMap {
 
     /// Takes the offsets out of the map, which must not be used afterwards. They are sorted in the map's own memory.
     pub(super) fn take_offsets(&mut self) -> LastOffsets {
-        let (mut words, mut len) = (std::mem::take(&mut self.words), 0);
+        let mut words = std::mem::take(&mut self.words);
+        let mut len = 0;
         for at in (2..words.len()).step_by(WORDS) {
             if let Some(offset) = words[at].checked_sub(1) {
                 words[len] = offset;

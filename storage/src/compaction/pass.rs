@@ -115,7 +115,8 @@ impl Pass {
     pub(crate) fn staged_state(&self) -> Option<CompactionState> {
         let Phase::Rewriting(rewriting) = &self.phase else { return None };
         let Filter { mapped, purged, backlog, .. } = &rewriting.filter;
-        let (cleaned, horizon) = (self.cleaned, backlog.horizon);
+        let cleaned = self.cleaned;
+        let horizon = backlog.horizon;
         let state = CompactionState { cleaned, compared: mapped.end, purged: *purged, horizon, copied: None };
         (!self.plan.permit.is_revoked()).then_some(state)
     }
@@ -148,7 +149,8 @@ impl Pass {
     }
 
     fn end(mut self: Box<Self>, stop: Option<Stop>) -> PassEnd {
-        let (partition, permit) = (self.plan.partition, self.plan.permit.clone());
+        let partition = self.plan.partition;
+        let permit = self.plan.permit.clone();
         let mut end = PassEnd { corrupt_at: None, permit, cleaned: self.cleaned, backlog: None, horizon: None };
         if let Phase::Rewriting(rewriting) = std::mem::replace(&mut self.phase, Phase::Planned) {
             let Rewriting { filter, current, .. } = *rewriting;
@@ -188,7 +190,8 @@ impl Rewriting {
         // The producers are taken as of the end of the pass. The log's own state includes later batches, which an
         // election may still truncate.
         let home = plan.permit.home();
-        let (end, snapshots) = (plan.dirty.end, list_snapshots(home)?);
+        let end = plan.dirty.end;
+        let snapshots = list_snapshots(home)?;
         // Without a snapshot, the replay takes the headers of batches that the mapping has not verified.
         let from = replay_start(home, &plan.segments, end, &snapshots, plan.markers_from)?.1;
         if let Some(offset) = plan.view.first_unreadable(from.max(plan.view.local_start())..end) {
@@ -239,7 +242,8 @@ impl Rewriting {
                 }
             }
         }
-        (self.filter.purged, self.filter.removed) = (0, 0);
+        self.filter.purged = 0;
+        self.filter.removed = 0;
         if !self.filter.has_skipped {
             *cleaned = end.min(self.filter.mapped.end).max(*cleaned);
         }

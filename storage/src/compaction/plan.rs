@@ -114,7 +114,8 @@ impl Plan {
         now: Timestamp,
     ) -> Option<Self> {
         let config = log_config.compaction?;
-        let (start, stable) = (view.log_start(), stable_end(&view).min(flushed).min(tiered_end(&view, log_config)));
+        let start = view.log_start();
+        let stable = stable_end(&view).min(flushed).min(tiered_end(&view, log_config));
         let is_old = |segment: &Segment| {
             config.min_lag_ms == 0 || segment.content().read().max_timestamp() <= now.saturating_sub(config.min_lag_ms)
         };
@@ -124,7 +125,8 @@ impl Plan {
         };
         let in_log = view.segments().into_iter().filter(|segment| segment.next() > start);
         let segments: Vec<_> = in_log.take_while(is_taken).collect();
-        let (end, segment_bytes) = (segments.last()?.next(), permit.home().cap(log_config.segment_limit()));
+        let end = segments.last()?.next();
+        let segment_bytes = permit.home().cap(log_config.segment_limit());
         (cleaned <= end).then(|| Self {
             partition,
             permit,
@@ -167,7 +169,8 @@ impl Plan {
 
     fn is_dirty_due(&self, state: &CompactionState, now: Timestamp) -> bool {
         let dirty = || self.segments.iter().filter(|segment| segment.next() > self.dirty.start);
-        let (dirty_bytes, all_bytes) = (size(dirty()), size(self.segments.iter()));
+        let dirty_bytes = size(dirty());
+        let all_bytes = size(self.segments.iter());
         let ratio = if self.permit.home().is_disk_full() { FULL_DISK_RATIO } else { 1.0 };
         #[allow(clippy::cast_precision_loss, reason = "the ratio need not be exact")]
         let is_dirty = dirty_bytes as f64 >= self.config.min_dirty_ratio.min(ratio) * all_bytes as f64;

@@ -50,7 +50,8 @@ pub(super) struct Batch {
 impl Batch {
     /// Validates `plain`, the batch's uncompressed records. Returns `None` if they do not fit the header.
     pub(super) fn parse<'a>(&self, plain: &'a [u8]) -> Option<Records<'a>> {
-        let (mut rest, mut last_delta) = (plain, -1);
+        let mut rest = plain;
+        let mut last_delta = -1;
         for _ in 0..u32::try_from(self.header.records).ok()? {
             let record = RawRecord::take(&mut rest).ok()?;
             if record.offset_delta <= last_delta || record.offset_delta > self.header.last_offset_delta {
@@ -122,7 +123,8 @@ impl Reader {
     pub(super) fn next(&mut self, epochs: &EpochCache) -> Result<Option<Batch>, Stop> {
         let end = self.segment.next();
         while self.at.1 < end {
-            let (due, from) = (self.at.1, self.from);
+            let due = self.at.1;
+            let from = self.from;
             let corrupt = |reason: String| Stop::Corrupt(due.max(from), reason);
             self.fill().map_err(|error| corrupt(error.to_string()))?;
             let is_earlier = |header: &BatchHeader| {
@@ -146,12 +148,15 @@ impl Reader {
     /// Searches byte by byte for the batch that holds offset `from`, between the two index entries around it. Moves
     /// there and returns its header if it is intact.
     fn search_first(&mut self, epochs: &EpochCache) -> Result<Option<BatchHeader>, DiskError> {
-        let (used, end, from) = (self.segment.used(), self.segment.next(), self.from);
+        let used = self.segment.used();
+        let end = self.segment.next();
+        let from = self.from;
         let (start, start_offset) = self.segment.floor_of(from);
         if start_offset >= from {
             return Ok(None);
         }
-        let (file, limit) = (self.segment.file()?, self.segment.resume_behind(start, (used, end)).0);
+        let file = self.segment.file()?;
+        let limit = self.segment.resume_behind(start, (used, end)).0;
         let read = |position: u64, len: u64| file.copy(position..used.min(position + len + HEADER_LEN as u64));
         let mut window = Bytes::new();
         for position in start + 1..limit {
@@ -165,7 +170,8 @@ impl Reader {
             let following = bytes.get(header.size()..).and_then(|rest| BatchHeader::parse(rest).ok());
             let is_continued = following.map_or(end, |next| next.base_offset) == header.last_offset() + 1;
             if is_continued && verify(&bytes, header.base_offset, end, epochs).is_ok() {
-                (self.at, self.buffer) = ((position, header.base_offset), bytes);
+                self.at = (position, header.base_offset);
+                self.buffer = bytes;
                 return Ok(Some(header));
             }
         }

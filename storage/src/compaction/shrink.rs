@@ -69,7 +69,8 @@ impl Shrink {
     /// # Errors
     /// The work has failed, or does not fit on the disk. It may succeed later.
     pub(crate) fn step(mut self) -> Result<Option<Self>, ()> {
-        let (partition, copied) = (self.home.partition, self.copy());
+        let partition = self.home.partition;
+        let copied = self.copy();
         let stop = match copied {
             Ok(Progress::Copying) => return Ok(Some(self)),
             Ok(Progress::Useless) => return Ok(None),
@@ -98,8 +99,10 @@ impl Shrink {
         }
         let is_first = self.source.is_none();
         if is_first {
-            let (reader, epochs) = (Reader::new(self.segment.clone(), self.start), self.view.epochs());
-            let (deleted, used) = (reader.position(), self.segment.used());
+            let reader = Reader::new(self.segment.clone(), self.start);
+            let epochs = self.view.epochs();
+            let deleted = reader.position();
+            let used = self.segment.used();
             if !is_worth(deleted, used) {
                 return Ok(Progress::Useless);
             }

@@ -222,7 +222,8 @@ pub(super) fn write_back(file: &fs::File, range: &Range<u64>) {
         return;
     }
     let offset = |at: u64| libc::off64_t::try_from(at).unwrap_or(libc::off64_t::MAX);
-    let (from, len) = (offset(range.start), offset(range.end.saturating_sub(range.start)));
+    let from = offset(range.start);
+    let len = offset(range.end.saturating_sub(range.start));
     // SAFETY: the call takes no pointer, and the descriptor is open for as long as `file` is borrowed.
     let _reported_by_a_flush =
         unsafe { libc::sync_file_range(file.as_raw_fd(), from, len, libc::SYNC_FILE_RANGE_WRITE) };

@@ -76,12 +76,13 @@ pub(crate) fn load_short_end(file: &FileRef, position: u64) -> Option<Bytes> {
 pub(crate) fn read_around_errors(file: &FileRef, range: Range<u64>) -> Result<Bytes, DiskError> {
     let range = range.start.min(file.len())..range.end.min(file.len());
     let len = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-    let (mapped, unreadable) = (file.read(range.start, len)?, unreadable_pages(file, range.clone()));
+    let mapped = file.read(range.start, len)?;
+    let unreadable = unreadable_pages(file, range.clone());
     if unreadable.is_empty() {
         return Ok(mapped);
     }
-    let (mut bytes, within) =
-        (Vec::with_capacity(len), |at: u64| (at.clamp(range.start, range.end) - range.start) as usize);
+    let mut bytes = Vec::with_capacity(len);
+    let within = |at: u64| (at.clamp(range.start, range.end) - range.start) as usize;
     for page in unreadable {
         bytes.extend_from_slice(&mapped[bytes.len()..within(page.start)]);
         bytes.resize(within(page.end), 0);
@@ -95,7 +96,8 @@ pub(crate) fn unreadable_pages(file: &FileRef, range: Range<u64>) -> Vec<Range<u
     if range.is_empty() || file.warm(range.clone()).is_ok() {
         return Vec::new();
     }
-    let (first, last) = (range.start / PAGE, (range.end - 1) / PAGE);
+    let first = range.start / PAGE;
+    let last = (range.end - 1) / PAGE;
     if first == last {
         return std::iter::once(first * PAGE..file.len().min((first + 1) * PAGE)).collect();
     }

@@ -32,7 +32,8 @@ impl RealDisk {
     /// [`DiskError::NotFound`], or [`DiskError::Io`] when `root` cannot be opened or the handler not installed.
     pub fn open(root: &Path) -> Result<Self, DiskError> {
         let open = || fs::File::open(root).map_err(|error| DiskError::io(root, "open", error));
-        let (root_dir, descriptors) = (open()?, Descriptors::new(open()?));
+        let root_dir = open()?;
+        let descriptors = Descriptors::new(open()?);
         mmap::install_fault_handler().map_err(|error| DiskError::io(root, "sigaction", error))?;
         let copy_on_write = platform::copy_on_write(&root_dir);
         Ok(Self { root: root.to_owned(), root_dir, descriptors, read_only: false, copy_on_write })
@@ -88,7 +89,8 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path, map_len: u64) -> Result<FileRef, DiskError> {
-        let (full, read_only) = (self.full(path)?, self.read_only);
+        let full = self.full(path)?;
+        let read_only = self.read_only;
         let open = || descriptors::open(&full, read_only);
         let handle = self.descriptors.with_room(open).map_err(|error| DiskError::io(path, "open", error))?;
         let len = handle.metadata().map_err(|error| DiskError::io(path, "stat", error))?.len();

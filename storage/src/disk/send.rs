@@ -60,10 +60,12 @@ mod tests {
 
     #[test]
     fn only_the_bytes_of_an_open_file_are_sent_and_its_name_does_not_matter() {
-        let (dir, name) = (tempfile::tempdir().unwrap(), Path::new("a"));
+        let dir = tempfile::tempdir().unwrap();
+        let name = Path::new("a");
         std::fs::write(dir.path().join(name), "first file").unwrap();
         let file = RealDisk::open(dir.path()).unwrap().open(name, 0).unwrap();
-        let ((socket, mut peer), bytes) = (UnixStream::pair().unwrap(), file.read(2, 6).unwrap());
+        let (socket, mut peer) = UnixStream::pair().unwrap();
+        let bytes = file.read(2, 6).unwrap();
         std::fs::remove_file(dir.path().join(name)).unwrap();
         std::fs::write(dir.path().join(name), "another file").unwrap();
         let send = |bytes: &[u8]| send_mapped(socket.as_fd(), bytes).unwrap();

@@ -16,7 +16,8 @@ const CHUNK: usize = 1 << 20;
 pub(crate) fn write_durably(disk: &dyn Disk, temporary: &Path, path: &Path, parts: &[Bytes]) -> Result<(), DiskError> {
     let len = parts.iter().map(|part| part.len() as u64).sum();
     disk.remove_if_there(temporary)?;
-    let (file, mut position) = (disk.create(temporary, len, len)?, 0);
+    let file = disk.create(temporary, len, len)?;
+    let mut position = 0;
     for chunk in parts.iter().flat_map(|part| part.chunks(CHUNK)) {
         file.write_at(position, &[chunk])?;
         position += chunk.len() as u64;

@@ -75,7 +75,8 @@ impl Costs {
         let window = &mut self.window;
         for size in sizes {
             // A large flush of another log must not end a window that has hardly any groups.
-            (window.bytes, window.flushes) = (window.bytes + size.min(LIMITS[2]), window.flushes + 1);
+            window.bytes = window.bytes + size.min(LIMITS[2]);
+            window.flushes = window.flushes + 1;
             window.within.iter_mut().zip(LIMITS).for_each(|(count, limit)| *count += usize::from(size <= limit));
         }
         window.groups += 1.0;
@@ -101,14 +102,17 @@ impl Costs {
             if !has_won {
                 self.pause = PAUSES[1].min(2 * self.pause);
             } else if tried == HOME || self.wins == ROUNDS {
-                (self.limit, self.pause, self.wins) = (tried, PAUSES[0], 0);
+                self.limit = tried;
+                self.pause = PAUSES[0];
+                self.wins = 0;
             }
             return Some(self.limit);
         }
         // One slow window must not make a trial win.
         self.usual = Some([0, 1].map(|at| costs[at].min(usual[at].midpoint(costs[at]))));
         let matters = |other: &usize| window.within[*other].abs_diff(window.within[self.limit]) * 4 >= window.flushes;
-        let (higher, lower) = ((self.limit..LIMITS.len()).find(matters), (0..self.limit).rfind(matters));
+        let higher = (self.limit..LIMITS.len()).find(matters);
+        let lower = (0..self.limit).rfind(matters);
         let is_due = self.age >= if self.wins > 0 { 3 } else { self.pause };
         self.trial = if self.tries_higher { higher.or(lower) } else { lower.or(higher) }.filter(|_| is_due);
         self.trial
@@ -121,7 +125,9 @@ mod tests {
 
     #[test]
     fn a_disk_whose_speed_varies_does_not_mislead_the_search() {
-        let (mut costs, mut limit, mut random) = (Costs::default(), 32 << 10, millrace_types::Random::new(1));
+        let mut costs = Costs::default();
+        let mut limit = 32 << 10;
+        let mut random = millrace_types::Random::new(1);
         let mut own = 0;
         for _ in 0..10_000 {
             own += usize::from(limit < 32 << 10);
@@ -133,7 +139,8 @@ mod tests {
 
     #[test]
     fn each_disk_gets_the_cheaper_way_and_a_change_is_noticed() {
-        let (mut costs, mut limit) = (Costs::default(), 32 << 10);
+        let mut costs = Costs::default();
+        let mut limit = 32 << 10;
         // The size of each flush, the milliseconds of a group in the journal and without it, and the journal's percentage.
         for (size, times, expected) in [
             (40_000, [9, 10], 0..5),
@@ -142,7 +149,8 @@ mod tests {
             (24_000, [5, 10], 80..100),
             (8_000, [20, 10], 100..101),
         ] {
-            let (groups, mut journaled) = (1_500 * (WINDOW / size / 100), 0);
+            let groups = 1_500 * (WINDOW / size / 100);
+            let mut journaled = 0;
             for _ in 0..groups {
                 journaled += usize::from(size <= limit);
                 let time = Duration::from_millis(times[usize::from(size > limit)]);

@@ -56,7 +56,9 @@ pub(super) struct GroupCommit {
 impl GroupCommit {
     /// Serves the queue until a stop message, or until all senders are gone.
     pub(super) fn run(mut self) {
-        let (mut stopping, mut wal_due, mut last_size) = (false, None, 0);
+        let mut stopping = false;
+        let mut wal_due = None;
+        let mut last_size = 0;
         while !stopping {
             if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.wal.request_flush();
@@ -130,7 +132,8 @@ impl Helpers {
         let (tasks, waiting) = bounded::<FileRef>(MAX_TASKS);
         let (report, results) = bounded(MAX_TASKS);
         let worker = |_| {
-            let (waiting, report) = (waiting.clone(), report.clone());
+            let waiting = waiting.clone();
+            let report = report.clone();
             move || {
                 while let Ok(file) = receive(&waiting, None) {
                     if report.send(file.flush()).is_err() {

@@ -73,7 +73,8 @@ impl StorageHandle {
     /// # Errors
     /// [`QueueFull`], and the work.
     pub fn offer_flush(&self, FlushJob { tp, work, done }: FlushJob) -> Result<(), (QueueFull, Box<FlushWork>)> {
-        let (mut gate, capacity) = (self.0.gate.lock(), self.0.flush_capacity);
+        let mut gate = self.0.gate.lock();
+        let capacity = self.0.flush_capacity;
         let waiting = gate.flushes.flushes().len();
         if gate.closed {
             return Err((QueueFull::Stopped, Box::new(work)));

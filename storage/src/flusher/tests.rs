@@ -88,7 +88,9 @@ impl Stage {
     fn new(options: StorageOptions) -> Self {
         let disk = SimDisk::new(1, FaultPlan::default());
         let threads = StorageThreads::start(options, open(&disk)).unwrap();
-        let ((report, outcomes), (began_tx, began), (go, go_rx)) = (bounded(1000), bounded(1000), bounded(1000));
+        let (report, outcomes) = bounded(1000);
+        let (began_tx, began) = bounded(1000);
+        let (go, go_rx) = bounded(1000);
         Self { disk, handle: threads.handle(), report, outcomes, began, go, gate: (began_tx, go_rx) }
     }
 
@@ -377,7 +379,8 @@ fn a_failed_flush_of_the_write_ahead_log_closes_that_alone() {
 #[test]
 fn a_slow_job_delays_no_flush_and_a_full_queue_refuses() {
     let stage = Stage::new(StorageOptions { queue_capacity: 1, ..StorageOptions::default() });
-    let (began, (release, wait)) = (bounded::<()>(1), bounded::<()>(1));
+    let began = bounded::<()>(1);
+    let (release, wait) = bounded::<()>(1);
     let begin = began.0.clone();
     let slow = move || {
         begin.send(()).unwrap();
@@ -488,7 +491,8 @@ fn nothing_waits_for_removals() {
         stage.handle.run(StorageJob::removal("wait", wait)).unwrap();
         stage.began.recv().unwrap();
     }
-    let (mut removal, mut done) = (crate::PartitionRemoval::new(Arc::clone(&disk), tp(1)), Some(stage.done(1)));
+    let mut removal = crate::PartitionRemoval::new(Arc::clone(&disk), tp(1));
+    let mut done = Some(stage.done(1));
     let step = move || removal.step().map(|result| done.take().unwrap()(result)).is_none();
     stage.handle.run(StorageJob::removal("remove a partition", step)).unwrap();
     stage.handle.write_wal(Vec::new(), stage.done(2)).unwrap();

@@ -75,7 +75,8 @@ impl StorageThreads {
     /// A thread cannot be spawned by the operating system.
     pub fn start(options: StorageOptions, wal: Wal) -> io::Result<Self> {
         let capacity = options.queue_capacity.max(1);
-        let ((flushes, flush_queue), gate) = (bounded(1), Arc::new(Mutex::new(Gate::default())));
+        let (flushes, flush_queue) = bounded(1);
+        let gate = Arc::new(Mutex::new(Gate::default()));
         let (wal_writes, wal_queue) = bounded(capacity);
         let (jobs, job_queue) = bounded(capacity);
         let (background, background_queue) = bounded(capacity);
@@ -88,7 +89,8 @@ impl StorageThreads {
         for (number, worker) in workers.into_iter().enumerate() {
             flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
         }
-        let ((checkpoint, due), journal) = (bounded(1), options.journal.clone());
+        let (checkpoint, due) = bounded(1);
+        let journal = options.journal.clone();
         flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
         let group = GroupCommit {
             queue: flush_queue,
@@ -107,16 +109,19 @@ impl StorageThreads {
         let wal = spawn("wal", move || own.run(&wal_queue, &woken))?;
         let mut disk = Vec::new();
         for number in 0..options.disk_threads.max(1) {
-            let (queue, stats) = (job_queue.clone(), Arc::clone(&stats));
+            let queue = job_queue.clone();
+            let stats = Arc::clone(&stats);
             disk.push(spawn(&format!("disk-{number}"), move || run_jobs(&queue, &stats))?);
         }
         let mut background_threads = Vec::new();
         for number in 0..BACKGROUND_THREADS {
-            let (queue, stats) = (background_queue.clone(), Arc::clone(&stats));
+            let queue = background_queue.clone();
+            let stats = Arc::clone(&stats);
             background_threads.push(spawn(&format!("background-{number}"), move || run_background(&queue, &stats))?);
         }
         let running = RunningThreads { flush, wal, disk, background: background_threads, shared_wal };
-        let (journal, running) = (options.journal, Mutex::new(Some(running)));
+        let journal = options.journal;
+        let running = Mutex::new(Some(running));
         let queues =
             Queues { gate, flushes, flush_capacity: capacity, wal_writes, jobs, background, stats, journal, running };
         Ok(Self { handle: StorageHandle(Arc::new(queues)) })

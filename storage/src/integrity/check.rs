@@ -90,7 +90,8 @@ pub(crate) fn check(
         }
         verify(rest, due, next, epochs)
     };
-    let (mut at, mut offset) = (0_usize, due);
+    let mut at = 0_usize;
+    let mut offset = due;
     while offset < upto.min(next) && (at as u64) < STEP {
         match verify_at(at, offset) {
             Ok(header) => (at, offset) = (at + header.size(), header.last_offset() + 1),

@@ -25,7 +25,9 @@ pub(super) struct NextIntact {
 /// # Errors
 /// A file cannot be opened or mapped, so it may have intact batches.
 pub(super) fn next_intact(view: &LogView, from: Offset, upto: Offset) -> Result<NextIntact, DiskError> {
-    let (mut found, mut next, epochs) = (NextIntact::default(), from, view.epochs());
+    let mut found = NextIntact::default();
+    let mut next = from;
+    let epochs = view.epochs();
     while next < upto {
         let corrupt_end = view.published.readable(next, upto).err().map(|range| range.end);
         if corrupt_end.is_none() {

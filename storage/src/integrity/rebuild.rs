@@ -87,7 +87,9 @@ pub struct Rebuild {
 
 impl Rebuild {
     pub(crate) fn new(swap: Swap, published: Arc<PublishedLog>, own_from: Offset, losses: Box<dyn LossReport>) -> Self {
-        let (offsets, log_start, epochs) = (swap.offsets(), published.local_start(), published.epochs.read().clone());
+        let offsets = swap.offsets();
+        let log_start = published.local_start();
+        let epochs = published.epochs.read().clone();
         Self {
             swap,
             published,
@@ -138,7 +140,8 @@ impl Rebuild {
                 Err(error) => return RebuildStep::Failed(error),
             }
         }
-        let (before, end) = (self.next(), self.offsets().end);
+        let before = self.next();
+        let end = self.offsets().end;
         let outcome = match borrowed {
             Some(records) => self.take(records, true),
             None if before >= end => self.finish(),
@@ -156,7 +159,8 @@ impl Rebuild {
 
     /// See [`super::IntegrityJob::give_up`].
     pub(super) fn give_up(&mut self, upto: Offset) -> Result<RebuildStep, DiskError> {
-        let (from, end) = (self.next(), self.offsets().end);
+        let from = self.next();
+        let end = self.offsets().end;
         let NextIntact { records, corrupt_header } = next_intact(&LogView::new(self.published.clone()), from, end)?;
         let own = BatchHeader::parse(&records).map_or(end, |header| header.base_offset);
         if own <= from {
@@ -180,7 +184,8 @@ impl Rebuild {
     /// Whether a transaction is open after the last batch that was written.
     #[mutation(GiveUpMarker => Ok(false))]
     fn has_open_transaction(&self) -> Result<bool, DiskError> {
-        let (home, segments) = (self.swap.home(), self.published.segments.load_full());
+        let home = self.swap.home();
+        let segments = self.published.segments.load_full();
         let before = rebuild(home, &segments, self.offsets().start, ProducerLimits::NONE, &list_snapshots(home)?, 0)?;
         let is_left_open = before.open_transactions().any(|open| !self.ended.contains(&open.producer.id));
         Ok(is_left_open || !self.open.is_empty())
@@ -188,9 +193,11 @@ impl Rebuild {
 
     /// Writes the batches of `records`, up to the first one that does not continue the log.
     fn take(&mut self, records: &[u8], is_borrowed: bool) -> Result<RebuildStep, DiskError> {
-        let (before, end) = (self.next(), self.offsets().end);
+        let before = self.next();
+        let end = self.offsets().end;
         for walked in Walk::new(records) {
-            let (header, batch) = (&walked.header, records.get(walked.position..walked.end()).unwrap_or_default());
+            let header = &walked.header;
+            let batch = records.get(walked.position..walked.end()).unwrap_or_default();
             if self.written >= end {
                 break;
             }
@@ -219,7 +226,9 @@ impl Rebuild {
     /// Only a filler may reach beyond the offsets that are needed, because it can be shortened. The exception is the
     /// very first batch: the log start offset may lie inside it, and so may the base offset of the first segment.
     fn check(&self, header: &BatchHeader, batch: &[u8]) -> Result<(), String> {
-        let (next, offsets, base) = (self.next(), self.offsets(), header.base_offset);
+        let next = self.next();
+        let offsets = self.offsets();
+        let base = header.base_offset;
         let end = if header.is_filler() { Offset::MAX } else { offsets.end };
         if base < 0 || base > next {
             return Err(format!("base offset {base} where {next} is expected"));
@@ -259,7 +268,8 @@ impl Rebuild {
 
     /// Follows the transactions in the new segments, and lists each aborted one with its marker.
     fn track(&mut self, header: &BatchHeader, batch: &[u8], is_borrowed: bool) {
-        let (producer_id, offset) = (header.producer_id, header.base_offset);
+        let producer_id = header.producer_id;
+        let offset = header.base_offset;
         if header.is_control() {
             let Some(marker) = MarkerRecord::parse(batch.get(HEADER_LEN..).unwrap_or_default()) else { return };
             self.ended.insert(producer_id);
@@ -294,7 +304,8 @@ impl Rebuild {
     fn end_of_unlisted_aborts(&self) -> Result<Option<Offset>, DiskError> {
         let mut open = self.open.clone();
         open.retain(|_, open| open.is_borrowed);
-        let (segments, end) = (self.published.segments.load_full(), self.offsets().end);
+        let segments = self.published.segments.load_full();
+        let end = self.offsets().end;
         let mut needed = None;
         for segment in segments.iter().filter(|segment| segment.base() >= end) {
             if open.is_empty() {
@@ -312,7 +323,9 @@ fn end_transactions(
     segment: &Arc<Segment>,
     open: &mut BTreeMap<ProducerId, Open>,
 ) -> Result<Option<Offset>, DiskError> {
-    let (end, mut due, mut needed) = (segment.next(), segment.base(), None);
+    let end = segment.next();
+    let mut due = segment.base();
+    let mut needed = None;
     if end == due {
         return Ok(None);
     }
@@ -322,7 +335,8 @@ fn end_transactions(
         let Some(walked) = walk.next().ok().flatten().filter(|walked| walked.header.base_offset == due) else {
             return Ok(Some(due + 1));
         };
-        let (header, payload) = (walked.header, walk.payload(&walked).ok());
+        let header = walked.header;
+        let payload = walk.payload(&walked).ok();
         let is_intact = |payload: &&[u8]| header.is_checksum_valid(&[&header.to_bytes()[..], payload].concat());
         let Some(payload) = payload.filter(is_intact).filter(|_| header.last_offset_delta >= 0) else {
             return Ok(Some(due + 1));

@@ -74,8 +74,10 @@ impl SegmentRepair {
         segment: Arc<Segment>,
         corrupt: CorruptRange,
     ) -> Self {
-        let (lease, epochs) = (SegmentLock::lease(&segment), published.epochs.read().clone());
-        let (needed, first) = (corrupt.from.max(published.local_start()), AtomicI64::new(corrupt.from));
+        let lease = SegmentLock::lease(&segment);
+        let epochs = published.epochs.read().clone();
+        let needed = corrupt.from.max(published.local_start());
+        let first = AtomicI64::new(corrupt.from);
         Self(Arc::new(Inner {
             home,
             published,
@@ -167,7 +169,8 @@ impl Inner {
                 return Err(format!("the batch at offset {offset} has no records: they were deleted there"));
             }
             drop(rest.split_to(header.size()));
-            (position, offset) = (position + header.size() as u64, header.last_offset() + 1);
+            position = position + header.size() as u64;
+            offset = header.last_offset() + 1;
         }
         let room = self.end().checked_sub(position);
         let fits = match room {
@@ -221,7 +224,8 @@ impl Inner {
 
     /// Creates the replacement file and copies everything outside the corrupt range into it.
     fn begin(&self) -> Result<FileRef, DiskError> {
-        let (path, used) = (self.path(), self.segment.used());
+        let path = self.path();
+        let used = self.segment.used();
         self.home.disk.remove_if_there(&path)?;
         let file = self.home.disk.create(&path, used, used)?;
         let old = match self.segment.file() {
@@ -245,7 +249,8 @@ impl Inner {
     /// Moves the fetched records, which end at file position `position`, to the end of the range. Fills the gap before
     /// them with an empty placeholder batch. Returns the segment's updated summary and index.
     fn skip(&self, file: &FileRef, position: u64) -> Result<Content, DiskError> {
-        let (start, skipped) = (self.corrupt.position, self.end() - position);
+        let start = self.corrupt.position;
+        let skipped = self.end() - position;
         let mut end = position;
         while end > start {
             let from = end.saturating_sub(COPY).max(start);

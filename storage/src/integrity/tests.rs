@@ -420,7 +420,8 @@ fn a_repair_that_the_disk_fails_leaves_the_old_file() {
         let (disk, mut log) = written();
         let (base, good, _) = second(&disk, &log);
         disk.flip_bit(&path(base), 450, 1).unwrap();
-        let (bad, corrupt) = (contents(&disk, base), scrub(&mut log).unwrap());
+        let bad = contents(&disk, base);
+        let corrupt = scrub(&mut log).unwrap();
         disk.inject(Fault::new(operation, 1).on(".tmp"));
         let failed = repair(&log, &corrupt, repair_data(&good, &corrupt));
         assert!(matches!(failed, IntegrityResult::Failed { fatal: false, .. }), "{operation:?}: {failed:?}");

@@ -109,8 +109,11 @@ mod tests {
     #[test]
     fn a_note_has_exactly_these_bytes_and_holds_for_one_directory() {
         let place = |id| NotePlace { sector: 0, directory: DirectoryId::from_u128(id), flushes: false };
-        let (end, mut fields) = (End { generation: 2, sequence: 3 }, [0; FIELDS_LEN]);
-        (fields[15], fields[16], fields[24]) = (1, 2, 3);
+        let end = End { generation: 2, sequence: 3 };
+        let mut fields = [0; FIELDS_LEN];
+        fields[15] = 1;
+        fields[16] = 2;
+        fields[24] = 3;
         let mut bytes = place(1).encode(end);
         assert_eq!(bytes, [&fields[..], &crc32c(&fields).to_le_bytes()].concat());
         assert_eq!((place(1).decode(&bytes), place(2).decode(&bytes)), (Some(end), None));

@@ -139,7 +139,8 @@ impl<'a> Frame<'a> {
             return None;
         }
         let (sum, len): (u32, u32) = from.get("head").ok()?;
-        let (head, payload) = (bytes.first_chunk()?, bytes.get(FRAME_LEN..)?.get(..len as usize)?);
+        let head = bytes.first_chunk()?;
+        let payload = bytes.get(FRAME_LEN..)?.get(..len as usize)?;
         let found = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
         Self::of_head(head, payload).filter(|_| found == sum)
     }
@@ -189,7 +190,8 @@ pub(super) fn corrected_frame(bytes: &[u8], generation: u64, position: u64) -> O
     }
     // A wrong bit changes the checksum by a value that depends only on its distance from the end.
     const POLYNOMIAL: u32 = 0x82f6_3b78;
-    let (syndrome, mut payload) = (syndrome(&head)?, payload(&head)?.to_vec());
+    let syndrome = syndrome(&head)?;
+    let mut payload = payload(&head)?.to_vec();
     let changes = std::iter::successors(Some(POLYNOMIAL), |change| Some(change >> 1 ^ ((change & 1) * POLYNOMIAL)));
     let (bit, _) = (0..8 * payload.len()).rev().zip(changes).find(|(_, change)| *change == syndrome)?;
     payload[bit / 8] ^= 1 << (bit % 8);

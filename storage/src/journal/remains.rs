@@ -44,7 +44,8 @@ pub struct JournalRemains {
 impl JournalRemains {
     /// Reads the journal `name` in `dir`, and changes nothing. A journal that is missing and has no note is no fault.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, name: &str, place: NotePlace) -> Result<Self, JournalError> {
-        let (names, noted) = (Names { dir: dir.to_owned(), name: name.to_owned() }, place.read(disk)?);
+        let names = Names { dir: dir.to_owned(), name: name.to_owned() };
+        let noted = place.read(disk)?;
         let newest = match names.newest(disk) {
             Err(error) if error.is_not_found() => None,
             newest => newest?,
@@ -131,7 +132,8 @@ impl JournalRemains {
         }
         disk.create_dir(&self.names.dir)?;
         disk.sync_dir(Path::new(""))?;
-        let (generation, records) = (self.generation + 1, records.iter().map(|record| &**record).collect::<Vec<_>>());
+        let generation = self.generation + 1;
+        let records = records.iter().map(|record| &**record).collect::<Vec<_>>();
         let writer = write_snapshot(disk, &self.names, generation, 0, &records, options)?;
         self.names.publish(disk, generation, writer.file)?;
         self.place.open(disk, End { generation, sequence: 0 })?;
@@ -155,7 +157,8 @@ pub(crate) fn copy_aside(disk: &dyn Disk, original: &Path, aside: &Path) -> Resu
     let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { return Ok(None) };
     // A frame or a batch can end in zeros.
     let end = (last + 64).next_multiple_of(4_096).min(bytes.len());
-    let (used, name) = (bytes.slice(..end), original.file_name().unwrap_or_default().to_string_lossy());
+    let used = bytes.slice(..end);
+    let name = original.file_name().unwrap_or_default().to_string_lossy();
     let copy = aside.join(format!("{name}.{:08x}", crc32c(&used)));
     disk.create_dir(aside)?;
     write_durably(disk, &aside.join("copy.tmp"), &copy, &[used])?;
@@ -242,7 +245,8 @@ impl Search {
         for frame in tail {
             let is_record = frame.kind == Kind::Record;
             if search.next == Some(frame.sequence) {
-                (search.next, end) = (Some(frame.sequence + u64::from(is_record)), frame.end());
+                search.next = Some(frame.sequence + u64::from(is_record));
+                end = frame.end();
                 search.records.extend(is_record.then_some(frame.payload));
             } else {
                 search.has_lost |= frame.durable > end;

@@ -153,13 +153,15 @@ const LAST_MAX: usize = 1 << 20;
 /// # Errors
 /// The file cannot be mapped, or its header is corrupt or of a later version.
 pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Soundness)) -> Result<(), JournalError> {
-    let (bytes, path) = (read_around_errors(file, 0..file.len())?, file.path().to_owned());
+    let bytes = read_around_errors(file, 0..file.len())?;
+    let path = file.path().to_owned();
     let header = Header::correct(&bytes).map(|header| header.generation);
     let generation = header.or_else(|bad| torn_generation(&bytes).ok_or(bad)).map_err(|bad| match bad {
         BadHeader::Corrupt => JournalError::Corrupt { path, position: 0, what: "the header fails its checksum" },
         BadHeader::Version(found) => JournalError::UnknownVersion { path, found, known: VERSION },
     })?;
-    let (tag, mut end) = (tag(generation).to_le_bytes(), HEADER_LEN);
+    let tag = tag(generation).to_le_bytes();
+    let mut end = HEADER_LEN;
     loop {
         let next = Frame::search(&bytes, generation, end).next();
         while next.is_none_or(|(position, _)| position > end)

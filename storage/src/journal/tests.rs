@@ -165,7 +165,8 @@ fn a_write_without_space_closes_the_journal_only_if_a_frame_has_begun() {
 fn a_file_filled_to_its_reserve_grows_for_the_mark() {
     let disk = new_disk(1, FaultPlan::default());
     let (mut journal, _, _) = open(&disk).unwrap();
-    let (file, frame) = (Arc::clone(&journal.writer.file), frame::FRAME_LEN as u64);
+    let file = Arc::clone(&journal.writer.file);
+    let frame = frame::FRAME_LEN as u64;
     while journal.writer.end + options().reserve < file.len() {
         let left = file.len() - options().reserve - journal.writer.end;
         let payload = if left > 4000 { 2000 } else { left - frame };

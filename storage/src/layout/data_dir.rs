@@ -311,7 +311,8 @@ impl DataDir {
         nonce: u64,
         now: Timestamp,
     ) -> Result<Wal, WalError> {
-        let (directory, boot_id) = (self.identity.directory_id, self.boot_id.clone());
+        let directory = self.identity.directory_id;
+        let boot_id = self.boot_id.clone();
         let start = NewStart { directory, boot_id, nonce: nonce << u32::BITS };
         let mut wal = Wal::open_restored(&self.disk, Path::new(names::WAL_DIR), options, start, restoration)?;
         wal.note_ends(super::journals::wal_note(directory));

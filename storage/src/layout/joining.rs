@@ -169,7 +169,8 @@ pub fn aside_folder(old: DirectoryId) -> PathBuf {
 /// # Errors
 /// [`DiskError`].
 pub fn move_aside(disk: &dyn Disk, old: DirectoryId) -> Result<PathBuf, DiskError> {
-    let (root, aside) = (Path::new(""), aside_folder(old));
+    let root = Path::new("");
+    let aside = aside_folder(old);
     disk.create_dir(&aside)?;
     let present = disk.list(root)?;
     // The metadata go last, since they have the addresses of the other brokers.

@@ -58,7 +58,8 @@ impl DataDir {
     /// # Errors
     /// The disk fails or is full.
     pub fn rescue_journal(&self, originals: &mut Vec<PathBuf>) -> Result<Vec<JournalError>, JournalError> {
-        let (disk, mut faults) = (&**self.disk(), Vec::new());
+        let disk = &**self.disk();
+        let mut faults = Vec::new();
         for path in examine::files(disk)? {
             let Err(fault @ JournalError::Corrupt { .. }) = examine::is_corrupt(disk, &path) else { continue };
             let wal = Wal::inspect(disk, Path::new(WAL_DIR)).ok();
@@ -124,14 +125,17 @@ impl DataDir {
     /// Flushes a log that has intact batches in a segment above its flushed offset, and returns their end. That segment
     /// may have been flushed by itself, while only the journal had the end of the one before it.
     fn flush_later_segments(&self, tp: TopicPartition, known: &RecoveryInput) -> Result<Option<Offset>, DiskError> {
-        let (disk, dir, flushed) = (self.disk(), partition_dir(tp), known.flushed.unwrap_or(0));
+        let disk = self.disk();
+        let dir = partition_dir(tp);
+        let flushed = known.flushed.unwrap_or(0);
         let entries = match disk.list(&dir) {
             Err(error) if error.is_not_found() => return Ok(None),
             entries => entries?,
         };
         let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
         let bases: BTreeSet<Offset> = names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect();
-        let (open, mut end) = (|base| disk.open(&dir.join(file_name(base, FileKind::Log)), 0), None);
+        let open = |base| disk.open(&dir.join(file_name(base, FileKind::Log)), 0);
+        let mut end = None;
         // The epoch of a flushed batch is always in the write-ahead log.
         let as_flushed = RecoveryInput { flushed: Some(Offset::MAX), ..known.clone() };
         for base in bases.range(flushed + 1..).filter(|_| !known.suspect && known.truncating.is_none()) {

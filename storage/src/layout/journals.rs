@@ -41,7 +41,8 @@ impl DataDir {
     /// # Errors
     /// As [`Journal::open`].
     pub fn open_metadata(&self, options: JournalOptions) -> Result<(Journal, Vec<Bytes>, JournalReport), JournalError> {
-        let (disk, dir) = (self.disk(), Path::new(METADATA_DIR));
+        let disk = self.disk();
+        let dir = Path::new(METADATA_DIR);
         disk.create_dir(dir)?;
         disk.sync_dir(Path::new(""))?;
         let (mut journal, records, report) = Journal::open(disk, dir, METADATA, options)?;
@@ -76,7 +77,8 @@ impl DataDir {
         incarnation: Incarnation,
         facts: &dyn Fn(TopicPartition) -> Option<PartitionFacts>,
     ) -> Result<Vec<Bytes>, WalError> {
-        let (disk, me) = (self.disk(), self.identity().directory_id);
+        let disk = self.disk();
+        let me = self.identity().directory_id;
         // A replay that waits for space would leave the segments incomplete.
         SharedJournal::open(disk, SharedJournalOptions::default(), 0)?.0.close()?;
         let all: BTreeSet<TopicPartition> = wal.partitions().chain(list_logs(&**disk)?).collect();
@@ -94,7 +96,9 @@ impl DataDir {
     /// # Errors
     /// The disk fails.
     pub fn states_of(&self, logs: &[TopicPartition]) -> Result<Vec<wal::Record>, WalError> {
-        let (wal, me, mut records) = (SalvagedWal::of(&self.wal_remains()?)?, self.identity().directory_id, Vec::new());
+        let wal = SalvagedWal::of(&self.wal_remains()?)?;
+        let me = self.identity().directory_id;
+        let mut records = Vec::new();
         for tp in logs {
             records.extend(rebuilt::rebuild(self.disk(), me, *tp, &wal, None)?);
         }
@@ -107,7 +111,9 @@ impl DataDir {
     /// # Errors
     /// The disk fails.
     pub fn earlier_metadata(&self, mut each: impl FnMut(&[u8], &[Bytes])) -> Result<(), DiskError> {
-        let (disk, folder, mut files) = (self.disk(), Path::new(SET_ASIDE_DIR).join(METADATA_DIR), Vec::new());
+        let disk = self.disk();
+        let folder = Path::new(SET_ASIDE_DIR).join(METADATA_DIR);
+        let mut files = Vec::new();
         let entries = match disk.list(&folder) {
             Err(error) if error.is_not_found() => Vec::new(),
             entries => entries?,

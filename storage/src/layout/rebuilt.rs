@@ -230,11 +230,13 @@ pub(super) fn rebuild(
     facts: Option<PartitionFacts>,
 ) -> Result<Vec<Record>, DiskError> {
     let none = HardState::default();
-    let (known, exact) = (wal.partition(tp).unwrap_or(&none), wal.exact(tp).unwrap_or(&none));
+    let known = wal.partition(tp).unwrap_or(&none);
+    let exact = wal.exact(tp).unwrap_or(&none);
     let start = RecoveryInput::from_state(known, false).local_start();
     let may_be_compacted =
         facts.is_some_and(|facts| facts.is_compacted) || known.compacted != CompactionState::default();
-    let (dir, is_alone) = (partition_dir(tp), facts.is_some_and(|facts| facts.is_alone));
+    let dir = partition_dir(tp);
+    let is_alone = facts.is_some_and(|facts| facts.is_alone);
     let noted = NotedStart::read(disk, &dir);
     // The copy of a snapshot is durable before the uploaded segments below it go.
     let is_tiered = facts.is_some_and(|facts| facts.folder.is_some());
@@ -294,8 +296,8 @@ pub(super) fn rebuild(
 
 /// The configuration in which an only voter can lead after `epoch`, if a force or a restore has raised its generation.
 fn configuration_for(epoch: LeaderEpoch, broker: BrokerId, directory: DirectoryId) -> Option<Configuration> {
-    let (generation, voter) =
-        (generation_of(epoch.saturating_add(1)), Voter { broker, directory, role: VoterRole::Data });
+    let generation = generation_of(epoch.saturating_add(1));
+    let voter = Voter { broker, directory, role: VoterRole::Data };
     (generation > 0).then(|| Configuration {
         generation,
         epoch: restore_epoch(generation),
@@ -326,10 +328,12 @@ fn starts(
 /// Assumes that each removed record was a tombstone, so that followers never miss one. The purged offset must not be
 /// higher: followers below it drop their logs, which is safe only because removed records were committed.
 fn compaction(known: &HardState, found: &Segments) -> Option<CompactionState> {
-    let (old, none) = (known.compacted, CompactionState::default());
+    let old = known.compacted;
+    let none = CompactionState::default();
     let upto = if found.thinned > 0 { found.untouched.max(found.thinned).min(found.end) } else { 0 };
-    let (cleaned, compared, purged) =
-        (old.cleaned.min(found.end), old.compared.max(upto), old.purged.max(found.thinned));
+    let cleaned = old.cleaned.min(found.end);
+    let compared = old.compared.max(upto);
+    let purged = old.purged.max(found.thinned);
     Some(CompactionState { cleaned, compared, purged, horizon: old.horizon, copied: None }).filter(|new| *new != none)
 }
 

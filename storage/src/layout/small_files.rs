@@ -74,7 +74,8 @@ pub fn noted_id(disk: &dyn Disk) -> Option<DirectoryId> {
 /// The disk fails or is full.
 pub fn note_registration(disk: &dyn Disk, incarnation: Incarnation, number: u64) -> Result<(), DataDirError> {
     let Some(mut origin) = identity::load::<Origin>(disk, ORIGIN, VERSION)? else { return Ok(()) };
-    (origin.registered, origin.start_number) = (Some(incarnation), Some(number));
+    origin.registered = Some(incarnation);
+    origin.start_number = Some(number);
     Ok(identity::write(disk, ORIGIN, &origin)?)
 }
 

@@ -177,7 +177,8 @@ fn a_directory_that_never_joined_keeps_the_first_format() {
 /// Makes the directory give up its cluster, choose a founder, join a new cluster, and be removed from it. Stops at the
 /// first failure, and returns the state after each successful step.
 fn steps(disk: &SimDisk) -> Vec<Affiliation> {
-    let (old, id) = (new(1).directory_id, new(2).directory_id);
+    let old = new(1).directory_id;
+    let id = new(2).directory_id;
     let founders = vec![CoFounder { directory_id: id, host: "a".into(), port: 1 }];
     let joined = Joined { broker_id: BrokerId(7), founder: id, founders };
     let identity =

@@ -179,14 +179,17 @@ impl Log {
     /// Splits `batches` into single batches and validates them. Each must be intact and continue the log without a gap,
     /// and leader epochs must not decrease.
     fn check_replicated(&self, batches: &Bytes) -> Result<Vec<(BatchHeader, Bytes)>, AppendError> {
-        let (mut rest, mut checked) = (batches.clone(), Vec::new());
-        let (mut due, mut epoch): (Offset, LeaderEpoch) = (self.log_end(), self.latest_epoch);
+        let mut rest = batches.clone();
+        let mut checked = Vec::new();
+        let mut due: Offset = self.log_end();
+        let mut epoch: LeaderEpoch = self.latest_epoch;
         // Limit the batch size by the file format, not by `segment.bytes`: the leader may have accepted the batch under
         // a larger setting, and a follower must store it anyway.
         let limit = LogConfig::SEGMENT_MAX;
         while !rest.is_empty() {
             let header = BatchHeader::parse(&rest).map_err(BatchError::from)?;
-            let (size, available) = (header.size(), rest.len());
+            let size = header.size();
+            let available = rest.len();
             if size > available {
                 return Err(BatchError::Truncated { size, available }.into());
             }
@@ -206,7 +209,8 @@ impl Log {
             if size as u64 > limit {
                 return Err(AppendError::RecordListTooLarge { size: size as u64, limit });
             }
-            (due, epoch) = (header.last_offset() + 1, header.leader_epoch);
+            due = header.last_offset() + 1;
+            epoch = header.leader_epoch;
             checked.push((header, batch));
         }
         Ok(checked)
@@ -237,7 +241,8 @@ impl Log {
     /// remains. If the disk is too full even to zero a partial write, the log is opened again once there is space.
     fn write(&mut self, parts: &[&[u8]], size: u64, now: Now) -> Result<(), AppendError> {
         let position = self.active.used();
-        let (file, limit) = (self.active.buffered_file().map_err(AppendError::disk)?, self.config.journal_limit());
+        let file = self.active.buffered_file().map_err(AppendError::disk)?;
+        let limit = self.config.journal_limit();
         let buffers = self.home.journal.buffers().filter(|all| size <= limit as u64 && all.is_busy(now.instant));
         let written = match buffers {
             Some(buffers) => file.append(position, parts, buffers, (self.partition, self.active.base())),

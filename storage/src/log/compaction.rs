@@ -103,8 +103,10 @@ impl Log {
         if !self.is_readable() || !self.published.quarantined().is_empty() {
             return None;
         }
-        let (view, permit) = (self.view(), self.permit());
-        let (cleaned, flushed) = (self.compacted.cleaned, self.flush.decided());
+        let view = self.view();
+        let permit = self.permit();
+        let cleaned = self.compacted.cleaned;
+        let flushed = self.flush.decided();
         let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, self.certain(now.wall))?;
         plan.clock_doubt = self.clock_doubt;
         plan.removal_limit = removal_limit;

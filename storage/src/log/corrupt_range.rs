@@ -223,7 +223,8 @@ impl CorruptRangeJob {
         {
             self.corrupt_range.next = header.base_offset;
             let next = if self.missing(records).is_some() { header.base_offset } else { start };
-            (self.corrupt_range.next, self.corrupt_range.place) = (next, (next, 0));
+            self.corrupt_range.next = next;
+            self.corrupt_range.place = (next, 0);
         }
     }
 
@@ -233,7 +234,9 @@ impl CorruptRangeJob {
         may_end: bool,
         files: &BTreeMap<Offset, u64>,
     ) -> Result<Option<CorruptRangeStep>, DiskError> {
-        let (mut rest, mut step, mut has_passed) = (&records[..], CorruptRangeStep::Refused, false);
+        let mut rest = &records[..];
+        let mut step = CorruptRangeStep::Refused;
+        let mut has_passed = false;
         let mut written: Option<FileRef> = None;
         self.begin_at_batch(records, files);
         while let Some(header) = self.missing(rest) {
@@ -255,8 +258,10 @@ impl CorruptRangeJob {
                 unreadable_pages(&file, range.clone()).into_iter().try_for_each(|page| file.zero(page))?;
                 file.write_at(range.start, &[batch])?;
             }
-            (self.corrupt_range.next, self.corrupt_range.place.1) = (header.last_offset() + 1, range.end);
-            (rest, step) = (later, CorruptRangeStep::Open);
+            self.corrupt_range.next = header.last_offset() + 1;
+            self.corrupt_range.place.1 = range.end;
+            rest = later;
+            step = CorruptRangeStep::Open;
         }
         let Some(file) = written else { return Ok(Some(step)) };
         flush_filled(&file)?;
@@ -286,7 +291,8 @@ impl CorruptRangeJob {
         files: &BTreeMap<Offset, u64>,
         open: &mut Option<FileRef>,
     ) -> Result<FileRef, DiskError> {
-        let (next, (base, position)) = (self.corrupt_range.next, self.corrupt_range.place);
+        let next = self.corrupt_range.next;
+        let (base, position) = self.corrupt_range.place;
         let is_full =
             position >= files.get(&base).copied().unwrap_or(0) && position + size > self.config.segment_limit();
         if base != next && (files.contains_key(&next) || is_full) {
@@ -296,7 +302,8 @@ impl CorruptRangeJob {
         if let Some(file) = open {
             return Ok(file.clone());
         }
-        let (disk, path) = (&self.home.disk, self.path(self.corrupt_range.place.0));
+        let disk = &self.home.disk;
+        let path = self.path(self.corrupt_range.place.0);
         let file = match disk.open(&path, 0) {
             Err(error) if error.is_not_found() => {
                 self.corrupt_range.has_written = true;

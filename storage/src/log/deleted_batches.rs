@@ -34,7 +34,8 @@ impl Log {
     /// There is no search while records are only in the store, so the offset stays unknown until those transactions
     /// end. A transaction whose marker a recovery has given up can have batches there (rule B7).
     pub fn pass_deleted_batches(&mut self) -> Option<BatchSearch> {
-        let (from, mut wanted) = (self.log_start(), BTreeMap::new());
+        let from = self.log_start();
+        let mut wanted = BTreeMap::new();
         for transaction in self.published.unstable.open_below(from) {
             if self.producers.last_offset(transaction.producer.id) < Some(from) {
                 self.published.unstable.move_to(transaction, None);
@@ -57,7 +58,8 @@ impl BatchSearch {
     /// Reads the log from its start. If a read fails, the remaining transactions count as beginning there.
     #[must_use]
     pub fn run(mut self) -> FirstBatches {
-        let (mut next, mut found) = (self.from, Vec::new());
+        let mut next = self.from;
+        let mut found = Vec::new();
         while !self.wanted.is_empty()
             && let Ok(slice) = self.view.read_blocking(next, Offset::MAX, READ_BYTES)
             && slice.next > next

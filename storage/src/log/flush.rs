@@ -44,7 +44,8 @@ pub(super) struct FlushState {
 
 impl FlushState {
     pub(super) const fn new(flushed: Offset) -> Self {
-        let (oldest, since_take) = (None, None);
+        let oldest = None;
+        let since_take = None;
         Self {
             flushed,
             taken: flushed,
@@ -193,7 +194,8 @@ impl FlushState {
         self.ended.iter_mut().for_each(|transaction| transaction.end = transaction.end.min(to - 1));
         if self.flushed == to {
             // No record waits for a flush any more.
-            (self.oldest, self.since_take) = (None, None);
+            self.oldest = None;
+            self.since_take = None;
         }
         let kept = |segment: &Arc<Segment>| {
             let found = segments.binary_search_by_key(&segment.base(), |kept| kept.base());
@@ -205,8 +207,10 @@ impl FlushState {
 
     /// Resets the flush state for an empty log that begins at `start`.
     pub(super) const fn reset(&mut self, start: Offset) {
-        (self.flushed, self.taken) = (start, start);
-        (self.oldest, self.since_take) = (None, None);
+        self.flushed = start;
+        self.taken = start;
+        self.oldest = None;
+        self.since_take = None;
     }
 
     /// Stops tracking segments with a base offset below `first`, which were deleted from the log.

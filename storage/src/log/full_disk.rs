@@ -93,7 +93,8 @@ impl Log {
 
     /// Returns the job that frees the deleted front of the first segment. An active segment is sealed for that.
     pub(super) fn shrink(&mut self, now: Now) -> Option<StorageJob> {
-        let (first, start) = (self.published.segments.load().first()?.clone(), self.log_start());
+        let first = self.published.segments.load().first()?.clone();
+        let start = self.log_start();
         let is_done = self.shrinking.as_ref().is_some_and(|done| done.load(Ordering::Relaxed) == start);
         let is_whole = self.local_start() == start && self.published.quarantined().is_empty();
         if is_done || self.is_shrinking() || !is_whole || !(first.base() + 1..first.next()).contains(&start) {
@@ -110,7 +111,8 @@ impl Log {
         let swap = self.begin_swap(start..first.next())?;
         let mut rest = Some(Shrink::new(self.home.clone(), self.view(), first, start, swap));
         let done = Arc::clone(self.shrinking.insert(Arc::new(AtomicI64::new(start))));
-        let (home, turn) = (self.home.clone(), self.ahead.snapshot_turn());
+        let home = self.home.clone();
+        let turn = self.ahead.snapshot_turn();
         Some(StorageJob::removal("shrink a segment", move || {
             turn.finish_seals(&home);
             let stepped = rest.take().map_or(Ok(None), Shrink::step);

@@ -34,7 +34,8 @@ impl Log {
     ///
     /// After the last flushed record, the scrub starts over from the first segment.
     pub fn scrub(&mut self) -> Option<IntegrityJob> {
-        let (segments, cursor) = (self.published.segments.load(), self.scrub_at);
+        let segments = self.published.segments.load();
+        let cursor = self.scrub_at;
         let at = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() < cursor.segment));
         let same_segment = cursor.and_then(|cursor| {
             let (segment, upto) = self.flushed_segment(segments.get(at..=at)?)?;

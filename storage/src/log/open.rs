@@ -82,8 +82,10 @@ impl Log {
         known: &RecoveryInput,
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
-        let (partition, corrupt_range) = (home.partition, CorruptRange::of(&opened, known));
-        let (mut recovery, latest_epoch) = (opened.recovery, opened.epochs.latest());
+        let partition = home.partition;
+        let corrupt_range = CorruptRange::of(&opened, known);
+        let mut recovery = opened.recovery;
+        let latest_epoch = opened.epochs.latest();
         let Some(active) = opened.segments.last().cloned() else {
             return Err(LogError::Layout(format!("{}: no segment to append to", home.dir.display())));
         };
@@ -108,7 +110,8 @@ impl Log {
         }
         let ahead = BackgroundWork::new(opened.unfinished, Room::new(&home, config.initial_segment_bytes));
         let points = RecoveryPoints::new(&active, opened.odd_snapshots, now.instant);
-        let (producers, poison) = (opened.producers, home.poison.clone());
+        let producers = opened.producers;
+        let poison = home.poison.clone();
         let mut compacted = known.compacted;
         compacted.truncate(opened.end);
         published.set_compacted(&compacted);

@@ -54,7 +54,8 @@ impl Removal {
         }
         let below = self.waiting.get(due - 1).map_or(0, |(_, last)| last.base() + 1);
         self.due.lock().segments.extend(self.waiting.drain(..due).map(|(_, segment)| segment));
-        let (home, due) = (home.clone(), Arc::downgrade(&self.due));
+        let home = home.clone();
+        let due = Arc::downgrade(&self.due);
         Some(StorageJob::removal("remove deleted segments", move || {
             let Some(due) = due.upgrade() else { return false };
             // The shared journal keeps files open, and with them their space. A replay skips a missing file.

@@ -45,7 +45,8 @@ impl Log {
 
     /// The start of the first epoch that the write-ahead log lacks. A flushed batch of it would count as corrupt.
     fn recorded_end(&self, known: &RecoveryInput) -> Offset {
-        let (last, epochs) = (known.epochs.last().map_or(0, |last| last.0), self.published.epochs.read());
+        let last = known.epochs.last().map_or(0, |last| last.0);
+        let epochs = self.published.epochs.read();
         epochs.entries().iter().find(|own| own.0 > last).map_or(Offset::MAX, |own| own.1)
     }
 

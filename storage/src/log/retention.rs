@@ -94,7 +94,8 @@ impl Log {
             return maintenance;
         }
         // Count and look up in one copy of the list, since a swap may merge segments in between.
-        let (segments, certain) = (self.segments(), self.certain(now.wall));
+        let segments = self.segments();
+        let certain = self.certain(now.wall);
         let (deleted, surplus) = self.count_deleted(&segments, certain, high_watermark);
         // A queue may keep expired segments, and each check would then add a small one.
         let may_stay = self.config.queues.is_some();
@@ -126,7 +127,9 @@ impl Log {
     #[must_use]
     pub fn estimate_bytes_from(&self, offset: Offset) -> u64 {
         let rest = |segment: &Arc<Segment>| {
-            let (base, next, used) = (segment.base(), segment.next(), segment.used());
+            let base = segment.base();
+            let next = segment.next();
+            let used = segment.used();
             if offset <= base {
                 return used;
             }
@@ -149,7 +152,8 @@ impl Log {
     /// # Errors
     /// [`LogError::OutOfRange`] if `before` is above the high watermark or below -1.
     pub fn delete_records(&self, before: Offset) -> Result<(Offset, Option<wal::Record>), LogError> {
-        let (start, end) = (self.log_start(), self.published.high_watermark());
+        let start = self.log_start();
+        let end = self.published.high_watermark();
         let before = if before == -1 { end } else { before };
         if before < 0 || before > end {
             return Err(LogError::OutOfRange { offset: before, start, end });
@@ -179,7 +183,8 @@ impl Log {
         };
         let mut count = 0;
         for segment in segments {
-            let (used, next) = (segment.used(), segment.next());
+            let used = segment.used();
+            let next = segment.next();
             let is_due = next <= self.log_start() || used <= surplus || self.is_expired(segment, now);
             if used == 0 || next > high_watermark || !is_due {
                 break;

@@ -56,7 +56,8 @@ impl Log {
     /// Returns the job that removes the file of `records`, once the log holds all of them again.
     #[must_use]
     pub fn discard_set_aside(&self, records: SetAside) -> StorageJob {
-        let (disk, path) = (Arc::clone(&self.home.disk), Path::new(SET_ASIDE_DIR).join(records.file_name()));
+        let disk = Arc::clone(&self.home.disk);
+        let path = Path::new(SET_ASIDE_DIR).join(records.file_name());
         StorageJob::background("discard set-aside records", move || {
             if let Err(error) = disk.remove_if_there(&path) {
                 tracing::warn!(%error, "cannot remove set-aside records that the log holds again");
@@ -77,7 +78,8 @@ impl SetAsideJob {
 
     /// The bytes of `segment` to copy. They are not parsed, so a corrupt batch does not hide those after it.
     fn range_in(&self, segment: &Arc<Segment>) -> Result<Range<u64>, DiskError> {
-        let (mut walk, mut start) = (segment.walk()?, 0);
+        let mut walk = segment.walk()?;
+        let mut start = 0;
         while let Some(walked) = walk.next()?.filter(|walked| walked.header.last_offset() < self.records.from) {
             start = walked.end() as u64;
         }

@@ -54,7 +54,8 @@ impl Log {
     /// Returns the job that repeats a failed copy of the snapshot at the local start.
     pub(super) fn copy_again(&self) -> Option<StorageJob> {
         (self.ahead.lacks_copy() && !self.is_disk_full()).then(|| {
-            let (home, turn) = (self.home.clone(), self.ahead.snapshot_turn());
+            let home = self.home.clone();
+            let turn = self.ahead.snapshot_turn();
             StorageJob::new("copy the producer snapshot", move || turn.copy(&home, None))
         })
     }
@@ -81,11 +82,13 @@ impl SnapshotJob {
     /// # Errors
     /// As [`SnapshotJob::read`], or the disk fails.
     pub fn secure(&self) -> Result<Offset, LogError> {
-        let (home, mut offset) = (&self.home, self.offset);
+        let home = &self.home;
+        let mut offset = self.offset;
         if read_snapshot(home, offset).is_none()
             && let Err(error) = self.replay().and_then(|bytes| Ok(self.turn.write(home, offset, &bytes)?))
         {
-            let (segments, earlier) = (self.view.segments(), self.view.local_start() + 1..offset);
+            let segments = self.view.segments();
+            let earlier = self.view.local_start() + 1..offset;
             let mut bases = segments.iter().map(|segment| segment.base());
             offset = bases.rfind(|base| earlier.contains(base) && read_snapshot(home, *base).is_some()).ok_or(error)?;
         }
@@ -96,7 +99,8 @@ impl SnapshotJob {
 
     fn replay(&self) -> Result<Bytes, LogError> {
         let Self { home, view, offset, .. } = self;
-        let (segments, start) = (view.segments(), view.local_start());
+        let segments = view.segments();
+        let start = view.local_start();
         let snapshots = list_snapshots(home)?;
         let last = segments.iter().rfind(|segment| segment.base() < *offset);
         let last = last.map(|segment| (Arc::downgrade(segment), segment.life()));

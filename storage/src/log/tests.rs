@@ -309,7 +309,8 @@ fn corruption_below_the_flushed_offset_is_reported_and_not_truncated() {
 
 #[test]
 fn after_a_failed_flush_a_start_truncates_to_the_flushed_offset() {
-    let (start, suspect) = (Some(0), true);
+    let start = Some(0);
+    let suspect = true;
     for appended in [0, 3] {
         let disk = sim();
         let mut log = open_log(&disk, config());
@@ -434,7 +435,8 @@ fn the_real_disk_keeps_what_was_appended() {
     drop(log);
     let (log, recovery) = open(&RecoveryInput { flushed: Some(20), ..RecoveryInput::default() });
     assert!(recovery.corruption.is_none() && recovery.truncated.is_none() && recovery.flush.is_none());
-    let (view, mut from) = (log.view(), 0);
+    let view = log.view();
+    let mut from = 0;
     while from < 20 {
         let slice = view.read(from, 20, 4000, true).expect("reads");
         match slice.cold {

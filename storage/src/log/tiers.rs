@@ -57,7 +57,8 @@ impl Log {
     /// can have been sealed.
     #[must_use]
     pub fn sealed_from(&self, offset: Offset) -> Option<(u64, Timestamp)> {
-        let (segments, first) = (self.published.segments.load(), offset.max(self.local_start()));
+        let segments = self.published.segments.load();
+        let first = offset.max(self.local_start());
         let from = &segments[segments.partition_point(|segment| segment.base() <= first).saturating_sub(1)..];
         Some((from.iter().rev().skip(1).map(|segment| segment.used()).sum(), from.get(1)?.opened_at()))
     }
@@ -66,10 +67,12 @@ impl Log {
     /// records.
     #[must_use]
     pub fn evictable(&self, settings: &TierSettings, now: Timestamp) -> Offset {
-        let (segments, corrupt) = (self.published.segments.load(), self.published.quarantined());
+        let segments = self.published.segments.load();
+        let corrupt = self.published.quarantined();
         let limit = self.uploaded_end().min(self.published.high_watermark()).min(self.flushed_offset());
         let most = u64::try_from(settings.local_retention_bytes).unwrap_or(u64::MAX);
-        let (mut start, mut surplus) = (self.local_start(), self.size_bytes().saturating_sub(most));
+        let mut start = self.local_start();
+        let mut surplus = self.size_bytes().saturating_sub(most);
         for [segment, next] in segments.array_windows().take_while(|[_, next]| next.base() <= limit) {
             // The age counts from the seal at the latest, or a timestamp in the future would fill the disk.
             let age = self.certain(now).saturating_sub(newest(segment).min(next.opened_at()));

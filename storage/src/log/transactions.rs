@@ -78,7 +78,8 @@ impl Log {
             .open_transactions()
             .filter(|open| open.first_offset < before && !spared.contains(&open.producer.id));
         let room = usize::try_from(upto - self.log_end()).unwrap_or(0);
-        let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
+        let outcome = TransactionOutcome::Abort;
+        let flow = TransactionFlow::V1;
         for producer in open.take(room).map(|open| open.producer).collect::<Vec<_>>() {
             // As an operator's marker, it is stored with the producer's last coordinator epoch.
             let marker = Marker { producer, outcome, flow, coordinator_epoch: i32::MAX, decided_at: None };

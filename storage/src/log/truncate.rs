@@ -76,7 +76,8 @@ impl Log {
     /// As [`Log::truncate_to`].
     pub fn truncate_to_epoch(&mut self, to: Offset, epoch: LeaderEpoch) -> Result<Truncation, LogError> {
         self.check_truncatable()?;
-        let (start, end) = (self.local_start(), self.log_end());
+        let start = self.local_start();
+        let end = self.log_end();
         if to < start || to > end {
             return Err(LogError::OutOfRange { offset: to, start, end });
         }
@@ -110,7 +111,8 @@ impl Log {
     /// When the log is corrupt or poisoned.
     pub fn skip_to(&mut self, tail: Tiered, epochs: Vec<(LeaderEpoch, Offset)>) -> Result<Truncation, LogError> {
         self.check_truncatable()?;
-        let (tp, state) = (self.partition, wal::TierState { tiered: tail, local_start: tail.offset });
+        let tp = self.partition;
+        let state = wal::TierState { tiered: tail, local_start: tail.offset };
         // No `Truncating` is needed: recovery removes all segments below the local start.
         let starts = epochs.iter().map(|&(epoch, start)| wal::Record::Epoch { tp, epoch, start });
         let records = starts.chain([wal::Record::Tiered { tp, state }]).collect();
@@ -126,7 +128,9 @@ impl Log {
     /// would look as if it had never held them.
     pub fn truncate_to_corruption(&mut self) -> Option<Truncation> {
         self.published.corruption.load().as_ref()?;
-        let (tp, to, epoch) = (self.partition, self.log_end(), self.latest_epoch);
+        let tp = self.partition;
+        let to = self.log_end();
+        let epoch = self.latest_epoch;
         let records = vec![wal::Record::Truncating { tp, to, epoch }];
         Some(Truncation { records, to, epoch, kind: Kind::Corruption })
     }
@@ -203,7 +207,8 @@ impl Log {
             SegmentLock::take_back(segment);
             segment.keep_len(segment.used());
         }
-        let (index_interval_bytes, limit) = (self.config.index_interval_bytes, self.config.segment_limit());
+        let index_interval_bytes = self.config.index_interval_bytes;
+        let limit = self.config.segment_limit();
         let has_new_segment = kept.is_empty() || sealed.is_some();
         if has_new_segment {
             let content = Content::new(to, index_interval_bytes);

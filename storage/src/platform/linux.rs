@@ -95,7 +95,8 @@ pub(super) fn writes_in_place(file: &File) -> bool {
 /// Judges one line of `mountinfo`. It ends with ` - `, the type of the filesystem, its source and its options.
 fn cause(line: &str) -> Option<&'static str> {
     let mut fields = line.split_once(" - ")?.1.split(' ');
-    let (kind, options) = (fields.next()?, fields.nth(1)?);
+    let kind = fields.next()?;
+    let options = fields.nth(1)?;
     let has = |wanted: &[&str]| options.split(',').any(|option| wanted.contains(&option));
     match kind {
         "tmpfs" | "ramfs" => Some("the filesystem is in memory"),

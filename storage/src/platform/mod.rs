@@ -96,7 +96,9 @@ mod tests {
     fn both_forms_tell_a_closed_socket_from_a_silent_and_a_busy_one() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let pair = || (TcpStream::connect(listener.local_addr().unwrap()).unwrap(), listener.accept().unwrap().0);
-        let ((_open, silent), (mut writer, busy), (gone, left)) = (pair(), pair(), pair());
+        let (_open, silent) = pair();
+        let (mut writer, busy) = pair();
+        let (gone, left) = pair();
         writer.write_all(b"x").unwrap();
         gone.shutdown(std::net::Shutdown::Both).unwrap();
         assert_eq!([&busy, &left].map(|socket| socket.peek(&mut [0]).unwrap()), [1, 0]);

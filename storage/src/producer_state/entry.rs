@@ -58,7 +58,8 @@ impl Entry {
 
     /// Checks whether the batch is a duplicate, and that its epoch is not fenced.
     pub(super) fn check_epoch(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         let sequences = (header.base_sequence, header.last_sequence());
         let same = |batch: &&Batch| (batch.first_sequence, batch.last_sequence) == sequences;
         if let Some(batch) = self.window.iter().find(same).filter(|_| epoch == self.epoch) {
@@ -73,7 +74,8 @@ impl Entry {
 
     /// Checks that the batch continues the producer's sequence, and is part of its open transaction if there is one.
     pub(super) fn check_sequence(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         // Skip the sequence check for batches that the broker writes itself: they have a producer id but no sequence.
         if header.base_sequence >= 0 && !header.is_control() {
             let expected = if epoch == self.epoch { self.due() } else { 0 };

@@ -80,7 +80,8 @@ pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerSt
     }
     let mut state = ProducerState::default();
     for _ in 0..from.count(ENTRY_LEN, "producers")? {
-        let (id, entry) = (from.get("producer id")?, read_entry(from, version)?);
+        let id = from.get("producer id")?;
+        let entry = read_entry(from, version)?;
         if entry.transaction_start.is_none() {
             state.by_activity.insert(entry.last_offset, id);
         }
@@ -91,7 +92,8 @@ pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerSt
 }
 
 fn read_entry(from: &mut Reader<'_, BigEndian>, version: u16) -> Result<Entry, FieldError> {
-    let (epoch, batches) = (from.get("epoch")?, usize::from(from.get::<u16>("batches")?));
+    let epoch = from.get("epoch")?;
+    let batches = usize::from(from.get::<u16>("batches")?);
     if batches > WINDOW {
         return Err(FieldError::Invalid("batches"));
     }

@@ -155,10 +155,13 @@ proptest! {
 
     #[test]
     fn a_snapshot_and_a_replay_of_the_rest_give_the_same_state(lens in prop::collection::vec(1_i32..4, 1..20), split in 0_usize..20) {
-        let (mut offset, mut sequence, mut batches) = (0, 0, Vec::new());
+        let mut offset = 0;
+        let mut sequence = 0;
+        let mut batches = Vec::new();
         for len in lens {
             batches.push(batch(0, sequence, len, offset));
-            (offset, sequence) = (offset + i64::from(len), sequence + len);
+            offset = offset + i64::from(len);
+            sequence = sequence + len;
         }
         let split = split.min(batches.len());
         let front = state(&batches[..split]);

@@ -60,7 +60,8 @@ impl ProducerState {
         token: Option<VerificationToken>,
         max_open: usize,
     ) -> Result<(), AppendError> {
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         let entry = self.entries.get(&producer_id);
         match entry.filter(|entry| entry.transaction_start.is_some()) {
             Some(open) if open.epoch == epoch => return Ok(()),
@@ -113,7 +114,8 @@ impl ProducerState {
         });
         let entry = adopted.as_ref().unwrap_or(entry);
         if is_of_former_coordinator(entry, &marker) {
-            let (epoch, current) = (marker.coordinator_epoch, entry.coordinator_epoch);
+            let epoch = marker.coordinator_epoch;
+            let current = entry.coordinator_epoch;
             return Err(AppendError::CoordinatorFenced { producer_id, epoch, current });
         }
         let keeps_epoch = ends_earlier_epoch(entry, &marker);
@@ -179,7 +181,8 @@ mod tests {
 
     #[test]
     fn only_a_marker_of_the_same_cluster_fences_a_coordinator_or_makes_a_repetition() {
-        let (producer, flow) = (Producer { id: 7, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id: 7, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let at = |cluster: Offset, offset: Offset| Some((cluster << Marker::OFFSET_BITS) | offset);
         let marker = Marker { producer, outcome: Commit, flow, coordinator_epoch: 2, decided_at: at(1, 5) };
         for (decided_at, is_due) in [(None, true), (at(0, 9), true), (at(2, 9), true), (at(1, 9), false)] {

@@ -15,7 +15,8 @@ impl ProducerState {
         }
         // A control batch without a marker record tells no outcome, so it changes nothing.
         let marker = if header.is_control() { Some(MarkerRecord::parse(payload)?) } else { None };
-        let (producer_id, offset) = (header.producer_id, header.base_offset);
+        let producer_id = header.producer_id;
+        let offset = header.base_offset;
         let entry = self.entries.entry(producer_id).or_default();
         let was_open = entry.transaction_start.is_some();
         if entry.last_offset >= 0 && !was_open {

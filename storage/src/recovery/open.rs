@@ -271,7 +271,8 @@ impl OpeningLog<'_> {
         };
         self.doubt_snapshots(&segment);
         self.scanned += scan.scanned;
-        (self.next, self.epoch) = (scan.next, scan.epoch);
+        self.next = scan.next;
+        self.epoch = scan.epoch;
         segment.set_sealed(sealed);
         if sealed {
             self.unfinished.push(segment.clone());
@@ -342,7 +343,9 @@ impl OpeningLog<'_> {
     }
 
     fn report(&mut self, file: &str, position: u64, reason: String) {
-        let (file, offset, flushed) = (self.home.dir.join(file), self.next, self.flushed());
+        let file = self.home.dir.join(file);
+        let offset = self.next;
+        let flushed = self.flushed();
         self.corruption.get_or_insert(Corruption { file, position, offset, flushed, reason });
     }
 
@@ -371,7 +374,8 @@ impl OpeningLog<'_> {
                 remove_segment(&self.home.disk, &self.home.dir, segment.base())?;
             }
             self.unfinished.clear();
-            (self.next, self.tail) = (start, None);
+            self.next = start;
+            self.tail = None;
             self.point = None;
         }
         Ok(())

@@ -132,7 +132,8 @@ pub(super) fn scan_from(
 
 /// Returns the header of the batch at the start of `bytes`, if a recovery would accept the batch at `offset`.
 pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &RecoveryInput) -> Option<BatchHeader> {
-    let (epochs, upto) = (Epochs::new(known), known.bound());
+    let epochs = Epochs::new(known);
+    let upto = known.bound();
     let expected = ScanParameters {
         offset,
         epoch: 0,

@@ -89,7 +89,8 @@ impl LogRepair {
     /// # Errors
     /// The disk fails.
     pub fn plan(disk: &dyn Disk, tp: TopicPartition, known: &RecoveryInput, now: Timestamp) -> Result<Self, DiskError> {
-        let (mut bases, start) = (bases(disk, tp)?, known.local_start());
+        let mut bases = bases(disk, tp)?;
+        let start = known.local_start();
         let first = bases.iter().copied().rfind(|base| *base <= start).unwrap_or(start);
         bases.retain(|base| *base > start);
         bases.insert(0, first);
@@ -157,7 +158,10 @@ impl LogRepair {
 impl Planner<'_> {
     /// Plans the segment with `bytes`, whose `offsets` end where the next file begins.
     fn segment(&mut self, offsets: Range<Offset>, bytes: &Bytes) {
-        let (mut parts, mut next, mut at, mut is_changed) = (Vec::new(), offsets.start, 0, false);
+        let mut parts = Vec::new();
+        let mut next = offsets.start;
+        let mut at = 0;
+        let mut is_changed = false;
         for run in salvage(bytes, offsets.start, self.known) {
             // A swap whose note was lost leaves segments that overlap.
             let own = Walk::new(&bytes[run.positions.clone()]).take_while(|it| it.header.last_offset() < offsets.end);
@@ -165,7 +169,8 @@ impl Planner<'_> {
             is_changed |= next < run.offsets.start || last.is_none_or(|last| last.end() < run.positions.len());
             let Some(last) = last else { break };
             parts.extend(self.bridge(next..run.offsets.start, &bytes[at..run.positions.start]));
-            (next, at) = (last.header.last_offset() + 1, run.positions.start + last.end());
+            next = last.header.last_offset() + 1;
+            at = run.positions.start + last.end();
             parts.push(self.follow(bytes.slice(run.positions.start..at)));
         }
         let tail = self.bridge(next..offsets.end.min(self.known.flushed.unwrap_or(0)), &bytes[at..]);
@@ -199,7 +204,9 @@ impl Planner<'_> {
         if let Some(batch) = corrected(&offsets, bytes, self.known) {
             return vec![self.follow(batch)];
         }
-        let (partition, from, to) = (self.repair.tp, offsets.start.max(self.known.local_start()), offsets.end);
+        let partition = self.repair.tp;
+        let from = offsets.start.max(self.known.local_start());
+        let to = offsets.end;
         let epoch = self.epoch_at(to - 1);
         self.repair.lost.extend((from < to).then_some(SetAside { partition, from, to, epoch }));
         let mut parts = if is_one_data_batch(bytes, &offsets) { Vec::new() } else { self.abort_open(&offsets, bytes) };
@@ -226,9 +233,11 @@ impl Planner<'_> {
         self.repair.aborted.extend(offsets.clone().zip(&open).map(|(marker, (_, first))| *first..marker));
         self.repair.undecided.extend(open.iter().skip(offsets.clone().count()).map(|(_, first)| *first));
         let abort = |(base_offset, (producer, _)): (Offset, (Producer, Offset))| {
-            let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
+            let outcome = TransactionOutcome::Abort;
+            let flow = TransactionFlow::V1;
             let marker = Marker { producer, outcome, flow, coordinator_epoch: -1, decided_at: None };
-            let (batch, leader_epoch) = (marker_batch(&marker, self.now).ok()?, self.epoch_at(base_offset));
+            let batch = marker_batch(&marker, self.now).ok()?;
+            let leader_epoch = self.epoch_at(base_offset);
             let header = BatchHeader { base_offset, leader_epoch, ..BatchHeader::parse(&batch).ok()? };
             Some(Bytes::from([&header.to_bytes()[..], &batch[HEADER_LEN..]].concat()))
         };

@@ -44,7 +44,8 @@ fn written(batch_at: fn(Offset) -> Bytes) -> SimDisk {
     let (mut log, _) =
         Log::open(&shared(&disk), &partition_dir(TP), TP, config(), &RecoveryInput::default(), now()).unwrap();
     for base_offset in 0..11 {
-        let (batch, leader_epoch) = (batch_at(base_offset), if base_offset < 4 { 1 } else { 2 });
+        let batch = batch_at(base_offset);
+        let leader_epoch = if base_offset < 4 { 1 } else { 2 };
         let header = BatchHeader { base_offset, leader_epoch, ..BatchHeader::parse(&batch).unwrap() };
         let batch = Bytes::from([&header.to_bytes()[..], &batch[HEADER_LEN..]].concat());
         log.append_replicated(&batch, now()).unwrap();
@@ -119,7 +120,8 @@ fn a_wrong_bit_in_a_header_costs_no_record() {
 
 #[test]
 fn deleted_records_are_no_loss() {
-    let (disk, known) = (written(plain), RecoveryInput { log_start: Some(4), ..known() });
+    let disk = written(plain);
+    let known = RecoveryInput { log_start: Some(4), ..known() };
     overwrite(&disk, &segment(3), 0, &[0; 1_200]);
     assert_eq!(repair(&disk, &known), [4]);
 }
@@ -134,7 +136,8 @@ fn a_crash_or_a_full_disk_loses_neither_a_record_nor_the_original() {
     };
     let original = segments::read(&corrupt(), TP, 0).unwrap();
     for step in 0..40 {
-        let (crashing, full) = (corrupt(), corrupt());
+        let crashing = corrupt();
+        let full = corrupt();
         crashing.set_power_off_after(Some(step));
         let used = full.space().map(|space| space.total - space.free).unwrap();
         full.set_capacity(Some(used + step * 400));
@@ -154,7 +157,8 @@ fn a_crash_or_a_full_disk_loses_neither_a_record_nor_the_original() {
 #[test]
 fn a_transaction_whose_marker_is_lost_does_not_commit_with_the_next_one() {
     let disk = written(|offset| {
-        let (producer, flow) = (Producer { id: 7, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id: 7, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let end = |outcome| Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
         let data = |sequence| BatchBuilder::new(1_000, Codec::None).producer(7, 0, sequence).transactional();
         match offset {
@@ -183,7 +187,8 @@ fn broken_rules_of_a_repair_are_noticed() {
 
 #[test]
 fn a_corrupt_file_of_set_aside_records_keeps_its_intact_batches() {
-    let (disk, file) = (written(plain), SetAside { partition: TP, from: 3, to: 6, epoch: 2 });
+    let disk = written(plain);
+    let file = SetAside { partition: TP, from: 3, to: 6, epoch: 2 };
     let path = Path::new("set-aside").join(file.file_name());
     disk.create_dir(Path::new("set-aside")).unwrap();
     write_durably(&disk, Path::new("copy"), &path, &[segments::read(&disk, TP, 3).unwrap()]).unwrap();

@@ -37,7 +37,8 @@ pub(crate) struct Content {
 impl Content {
     /// An empty segment with base offset `base`.
     pub(crate) fn new(base: Offset, interval: u32) -> Self {
-        let (epochs, aborted) = (Vec::new(), AbortedList::default());
+        let epochs = Vec::new();
+        let aborted = AbortedList::default();
         let summary = Summary { base, next: base, used: 0, max_timestamp: NO_MAX, estimated: false, epochs, aborted };
         Self { index: Some(Index::default()), ..Self::sealed(summary, interval, None) }
     }
@@ -90,7 +91,8 @@ impl Content {
 
     /// Updates the summary and the index for a batch that is appended at the end of the segment.
     pub(crate) fn add(&mut self, header: &BatchHeader) {
-        let (relative, position) = (header.base_offset - self.summary.base, self.summary.used);
+        let relative = header.base_offset - self.summary.base;
+        let position = self.summary.used;
         if let (Some(index), Ok(relative), Ok(position)) =
             (&mut self.index, u32::try_from(relative), u32::try_from(position))
         {

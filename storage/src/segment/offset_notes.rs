@@ -58,7 +58,7 @@ pub(crate) fn encode(offset: Offset, epoch: LeaderEpoch) -> [u8; NOTE_LEN] {
 
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Offset, LeaderEpoch)> {
     let (fields, sum) = bytes.get(..NOTE_LEN)?.split_first_chunk::<12>()?;
-    let (upto, epoch) =
-        (Offset::from_le_bytes(*fields.first_chunk()?), LeaderEpoch::from_le_bytes(*fields.last_chunk()?));
+    let upto = Offset::from_le_bytes(*fields.first_chunk()?);
+    let epoch = LeaderEpoch::from_le_bytes(*fields.last_chunk()?);
     (*sum == crc32c(fields).to_le_bytes()).then_some((upto, epoch))
 }

@@ -157,7 +157,8 @@ impl Segment {
         let room = position.saturating_add(range.max_bytes);
         let (mut end, mut next) = self.leap(start, room, range.upto).filter(|leap| leap.0 > position).unwrap_or(first);
         if end > bytes.len() {
-            (end, next) = (position, offset);
+            end = position;
+            next = offset;
         }
         for walked in Walk::from(bytes, end) {
             // Once the read has reached `range.upto`, ignore the next header: that batch may be corrupt.
@@ -168,7 +169,8 @@ impl Segment {
             if !fits || walked.header.last_offset() >= range.upto {
                 break;
             }
-            (end, next) = (walked.end(), walked.header.last_offset() + 1);
+            end = walked.end();
+            next = walked.header.last_offset() + 1;
         }
         (end, next)
     }

@@ -9,7 +9,8 @@ use crate::disk::{DiskError, FileRef};
 impl Segment {
     /// Creates a sealed segment whose files have just replaced those of the segments `replaced`.
     pub(crate) fn succeeding(home: &SegmentDirectory, content: Content, replaced: &[Arc<Self>]) -> Arc<Self> {
-        let (used, opened_at) = (content.used(), replaced.iter().map(|old| old.opened_at()).max().unwrap_or(0));
+        let used = content.used();
+        let opened_at = replaced.iter().map(|old| old.opened_at()).max().unwrap_or(0);
         let segment = Self::new(home, content, used, true, opened_at);
         segment.set_sealed(true);
         segment.map_aborted();

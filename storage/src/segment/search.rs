@@ -159,7 +159,8 @@ impl Segment {
             if len < bytes.len() {
                 return Ok(SearchResult::Corrupt(next));
             }
-            (at, due) = (end, next);
+            at = end;
+            due = next;
         }
     }
 
@@ -182,7 +183,8 @@ impl Segment {
         let (before, (start, due), end) = {
             let content = self.content().read();
             let Some(index) = content.index() else { return Ok(SearchResult::Cold) };
-            let (from, upto) = (self.relative(offsets.start), self.relative(offsets.end));
+            let from = self.relative(offsets.start);
+            let upto = self.relative(offsets.end);
             let end = index.above_offset(upto).map_or_else(|| content.used(), |entry| u64::from(entry.position));
             let last = index.floor_offset(upto);
             // The maximum in the index may be that of a deleted record, unless it has risen after those records.

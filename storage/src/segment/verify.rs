@@ -41,13 +41,16 @@ pub(crate) fn verify_batch(
 ///
 /// `epochs` is locked once for each epoch, and never while a checksum is computed.
 pub(crate) fn verified_prefix(bytes: &[u8], mut due: Offset, epochs: &RwLock<EpochCache>) -> (usize, Offset) {
-    let (mut len, mut led, mut led_upto) = (0, None, Offset::MIN);
+    let mut len = 0;
+    let mut led = None;
+    let mut led_upto = Offset::MIN;
     while len < bytes.len() {
         if due >= led_upto {
             (led, led_upto) = epochs.read().epoch_and_end_at(due);
         }
         let Ok(header) = verify_batch(&bytes[len..], due, Offset::MAX, led) else { break };
-        (len, due) = (len + header.size(), header.last_offset() + 1);
+        len = len + header.size();
+        due = header.last_offset() + 1;
     }
     (len, due)
 }

@@ -115,14 +115,16 @@ impl FileWalk {
 /// empty, the returned offset is `from`.
 #[must_use]
 pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
-    let (mut end, mut next) = (0, from);
+    let mut end = 0;
+    let mut next = from;
     for walked in Walk::new(records) {
         let batch = records.get(walked.position..walked.end()).unwrap_or_default();
         let follows = end == 0 || walked.header.base_offset == next;
         if !follows || walked.header.last_offset_delta < 0 || !walked.header.is_checksum_valid(batch) {
             break;
         }
-        (end, next) = (walked.end(), walked.header.last_offset() + 1);
+        end = walked.end();
+        next = walked.header.last_offset() + 1;
     }
     (end, next)
 }

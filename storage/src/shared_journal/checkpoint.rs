@@ -140,7 +140,8 @@ impl Inner {
 
     fn switch(&self, next: Option<ReusedFile>, spare: &mut SpareFile) {
         let mut current = self.current.lock();
-        (current.refused, current.pause) = (0, if next.is_some() { 0 } else { PAUSE });
+        current.refused = 0;
+        current.pause = if next.is_some() { 0 } else { PAUSE };
         let is_sound = !std::mem::take(&mut current.is_broken);
         spare.closed = std::mem::replace(&mut current.file, next).map(|file| (file, is_sound));
         let mut held = self.held.lock();
@@ -176,7 +177,8 @@ impl Inner {
     /// acknowledged records (rule F4).
     #[mutation(DropFailedEntries => Ok(()))]
     pub(super) fn keep_failed(&self, file: &FileRef, spare: &mut SpareFile) -> Result<(), DiskError> {
-        let (failed, mut kept) = (self.held.lock().failed.clone(), Vec::new());
+        let failed = self.held.lock().failed.clone();
+        let mut kept = Vec::new();
         let keep = |_, record: &[u8], soundness| {
             Entry::all(if matches!(soundness, Soundness::Intact | Soundness::Corrected) { record } else { &[] })
                 .filter(|entry| failed.contains_key(&entry.partition))

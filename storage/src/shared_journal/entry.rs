@@ -68,7 +68,8 @@ impl<'a> Entry<'a> {
     /// Searches the bytes of corrupt records for intact batches. Returns each as an entry of its own, with its
     /// header. No checksum covers the place that such an entry names.
     pub(super) fn salvage(bytes: &'a [u8]) -> Vec<(Self, BatchHeader)> {
-        let (mut found, mut at) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut at = 0;
         while let Some(skipped) = bytes.get(at + HEAD..).and_then(|rest| possible_batches(rest).next()) {
             at += skipped;
             let is_plausible = |entry: &Self| {
@@ -83,7 +84,8 @@ impl<'a> Entry<'a> {
                 continue;
             };
             at += HEAD;
-            let (mut rest, mut position) = (entry.bytes, entry.position);
+            let mut rest = entry.bytes;
+            let mut position = entry.position;
             while let Ok(header) = BatchHeader::parse(rest)
                 && let Some((batch, later)) = rest.split_at_checked(header.size())
             {
@@ -91,7 +93,9 @@ impl<'a> Entry<'a> {
                     found.push((Self { position, bytes: batch, ..entry }, header));
                 }
                 // The records of a batch are not searched, since a user may have written an entry into them.
-                (rest, position, at) = (later, position + batch.len() as u64, at + batch.len());
+                rest = later;
+                position = position + batch.len() as u64;
+                at = at + batch.len();
             }
         }
         found

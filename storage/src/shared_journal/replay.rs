@@ -71,7 +71,8 @@ impl SharedJournal {
             max_entry: options.max_entry.into(),
             buffers: WriteBuffers::new(options.buffers),
         };
-        let (dir, mut replayed) = (Path::new(JOURNAL_DIR), Replayed::default());
+        let dir = Path::new(JOURNAL_DIR);
+        let mut replayed = Replayed::default();
         match disk.list(dir) {
             Err(error) if error.is_not_found() => {}
             files => {
@@ -89,7 +90,9 @@ impl SharedJournal {
 
 impl Inner {
     fn replay(&self, path: &Path, is_in_log: IsInLog<'_>, replayed: &mut Replayed) -> Result<(), JournalError> {
-        let (file, mut opened, mut failed) = (self.disk.open(path, 0)?, Opened::new(), BTreeMap::new());
+        let file = self.disk.open(path, 0)?;
+        let mut opened = Opened::new();
+        let mut failed = BTreeMap::new();
         let mut rest = Unfinished::new(Arc::clone(&file));
         let mut unopened = Unopened::default();
         read_reused(&file, |position, record, soundness| {
@@ -140,7 +143,8 @@ impl Inner {
             place.insert(file.inspect(|file| file.allow_closing()));
         }
         let Some(Some(file)) = opened.get(&key) else { return Ok(0) };
-        let (len, end) = (entry.bytes.len() as u64, entry.position + entry.bytes.len() as u64);
+        let len = entry.bytes.len() as u64;
+        let end = entry.position + entry.bytes.len() as u64;
         if !is_intact && !entry.fills_zeros(file, self.options.max_bytes) {
             return Ok(0);
         }

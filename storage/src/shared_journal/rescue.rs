@@ -19,7 +19,8 @@ pub(crate) fn rescue(
     segment_path: fn(TopicPartition, Offset) -> PathBuf,
     is_in_log: impl Fn(TopicPartition, &[u8], &BatchHeader) -> bool,
 ) -> Result<(), DiskError> {
-    let (bytes, mut segments) = (read_around_errors(&disk.open(path, 0)?, 0..u64::MAX)?, BTreeSet::new());
+    let bytes = read_around_errors(&disk.open(path, 0)?, 0..u64::MAX)?;
+    let mut segments = BTreeSet::new();
     for (entry, header) in Entry::salvage(&bytes) {
         let file = match disk.open(&segment_path(entry.partition, entry.base), 0) {
             Err(error) if error.is_not_found() => continue,

@@ -76,7 +76,8 @@ impl Rig {
 
     fn open(&self, partition: usize) -> Result<Log, LogError> {
         let config = LogConfig { journal: self.journal.clone(), ..config() };
-        let (disk, dir) = (Arc::new(self.disk.clone()) as _, partition_dir(tp(partition)));
+        let disk = Arc::new(self.disk.clone()) as _;
+        let dir = partition_dir(tp(partition));
         Log::open(&disk, &dir, tp(partition), config, &RecoveryInput::default(), now(0)).map(|(log, _)| log)
     }
 
@@ -116,7 +117,8 @@ impl Rig {
 #[test]
 fn merged_flushes_use_the_journal_only_if_it_takes_all_their_bytes() {
     for (sizes, is_journaled) in [([100, 200, 300], true), ([800, 800, 800], false), ([100, 3_000, 100], false)] {
-        let (mut rig, mut waiting) = (Rig::new(1), crate::WaitingFlushes::default());
+        let mut rig = Rig::new(1);
+        let mut waiting = crate::WaitingFlushes::default();
         for bytes in sizes {
             rig.logs[0].append(valid(bytes, WALL), 1, now(0)).unwrap();
             waiting.push(tp(0), rig.logs[0].take_flush().unwrap(), ());
@@ -188,7 +190,8 @@ fn two_files_are_used_again_and_a_clean_stop_removes_them() {
 
 #[test]
 fn groups_are_durable_while_another_thread_runs_checkpoints() {
-    let (mut rig, is_over) = (Rig::new(4), AtomicBool::new(false));
+    let mut rig = Rig::new(4);
+    let is_over = AtomicBool::new(false);
     let journal = rig.journal.clone();
     let crashes: Vec<SimDisk> = std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -294,7 +297,8 @@ fn flipped(
 ) -> Result<(Replayed, [Offset; 2]), JournalError> {
     let disk = rig.disk.crash(CrashKind::Power);
     for at in 0..2 {
-        let (segment, kept) = (disk.open(&segment(at), 0).unwrap(), batches(&rig.logs[at])[0].len());
+        let segment = disk.open(&segment(at), 0).unwrap();
+        let kept = batches(&rig.logs[at])[0].len();
         segment.zero(kept as u64..segment.len()).unwrap();
     }
     positions.iter().for_each(|position| disk.flip_bit(file, *position, 0).unwrap());
@@ -458,7 +462,8 @@ fn a_repaired_segment_gets_no_entries() {
 #[test]
 fn a_deleted_segment_is_not_held_open() {
     let mut rig = sealed();
-    let (free, log) = (|| rig.journal.0.as_ref().unwrap().held.lock().current.is_empty(), &mut rig.logs[0]);
+    let free = || rig.journal.0.as_ref().unwrap().held.lock().current.is_empty();
+    let log = &mut rig.logs[0];
     log.raise_start(log.log_end() - 1, now(0).instant);
     assert!(!free());
     log.tidy(now(100)).jobs.into_iter().for_each(crate::StorageJob::run);

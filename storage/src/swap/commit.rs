@@ -63,7 +63,8 @@ impl Swap {
     }
 
     fn try_commit(&self) -> Result<bool, DiskError> {
-        let (permit, home) = (&self.permit, self.permit.home());
+        let permit = &self.permit;
+        let home = self.permit.home();
         if self.written_end() != self.offsets().end {
             return Err(self.invalid(format!("the new segments end at offset {}", self.written_end())));
         }

@@ -58,7 +58,9 @@ fn has_renamed(home: &SegmentDirectory, start: Offset) -> Result<bool, DiskError
 
 /// Returns a note that has the effect of the corrupt one, or `None` if the files do not show it.
 pub(super) fn derive(home: &SegmentDirectory) -> Result<Option<Note>, DiskError> {
-    let (mut segments, mut staged, mut ids) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    let mut segments = BTreeMap::new();
+    let mut staged = BTreeMap::new();
+    let mut ids = BTreeSet::new();
     for entry in home.disk.list(&home.dir)? {
         let of_swap = parse_staged(&entry.name);
         ids.extend(of_swap.map(|(_, id)| id));
@@ -69,7 +71,8 @@ pub(super) fn derive(home: &SegmentDirectory) -> Result<Option<Note>, DiskError>
         }
     }
     segments.extend(staged.clone());
-    let (mut bases, mut next) = (Vec::new(), Offset::MIN);
+    let mut bases = Vec::new();
+    let mut next = Offset::MIN;
     for (&base, name) in &segments {
         if base < next {
             continue;

@@ -48,7 +48,8 @@ impl Swap {
     /// Begins to replace `replaced`. A new segment may be as large as `segment_bytes` or the largest replaced one.
     pub(crate) fn new(permit: Permit, replaced: Vec<Arc<Segment>>, segment_bytes: u64) -> Self {
         let segment_bytes = replaced.iter().map(|segment| segment.used()).fold(segment_bytes, u64::max);
-        let (id, base) = (permit.next_id(), replaced.first().map_or(0, |segment| segment.base()));
+        let id = permit.next_id();
+        let base = replaced.first().map_or(0, |segment| segment.base());
         Self { id, permit, replaced, base, staged: Vec::new(), writer: None, gap: None, segment_bytes }
     }
 

@@ -49,7 +49,8 @@ pub(super) struct Note {
 impl Note {
     /// Writes and flushes the note under its temporary name. This commits nothing yet.
     pub(super) fn prepare(&self, home: &SegmentDirectory) -> Result<(), DiskError> {
-        let (path, bytes) = (home.dir.join(UNCOMMITTED), self.encode());
+        let path = home.dir.join(UNCOMMITTED);
+        let bytes = self.encode();
         home.disk.remove_if_there(&path)?;
         let file = home.disk.create(&path, bytes.len() as u64, bytes.len() as u64)?;
         file.write_at(0, &[&bytes])?;

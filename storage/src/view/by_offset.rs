@@ -97,7 +97,8 @@ impl LogView {
     }
 
     fn read_since(&self, start: Offset, range: ReadRange) -> Result<Unverified, ReadError> {
-        let (from, end) = (range.from, self.log_end());
+        let from = range.from;
+        let end = self.log_end();
         if let Some(corruption) = &*self.published.corruption.load()
             && from >= corruption.offset
         {

@@ -77,7 +77,8 @@ impl LogView {
         upto: Offset,
         pages: Pages,
     ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
-        let (from, upto) = (self.local_start(), upto.min(self.log_end()));
+        let from = self.local_start();
+        let upto = upto.min(self.log_end());
         let sought = SearchTarget { timestamp, greatest, from, upto };
         let mut marker = PassedMarker::default();
         for segment in self.published.segments.load().iter() {
@@ -97,7 +98,8 @@ impl LogView {
 
     /// The greatest timestamp of the local records below offset `upto`, or [`NO_MAX`] if there is none.
     fn greatest(&self, upto: Offset, pages: Pages) -> Result<SearchResult<Timestamp>, DiskError> {
-        let (offsets, mut max) = (self.local_start()..upto.min(self.log_end()), NO_MAX);
+        let offsets = self.local_start()..upto.min(self.log_end());
+        let mut max = NO_MAX;
         // The first segment comes last: it has to be read if it has deleted records, but is seldom the newest.
         for segment in self.published.segments.load().iter().rev() {
             let overlaps = segment.base().max(offsets.start) < segment.next().min(offsets.end);

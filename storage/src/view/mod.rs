@@ -70,7 +70,8 @@ impl LogView {
     /// The size of the sealed segments whose records are all in the store.
     #[must_use]
     pub fn uploaded_bytes(&self) -> u64 {
-        let (segments, tiered) = (self.published.segments.load(), self.tiered().offset);
+        let segments = self.published.segments.load();
+        let tiered = self.tiered().offset;
         segments.array_windows().take_while(|[_, next]| next.base() <= tiered).map(|[segment, _]| segment.used()).sum()
     }
 

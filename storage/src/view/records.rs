@@ -77,7 +77,8 @@ impl LogView {
         for _ in 0..MAX_SKIPS {
             let Some((len, next)) = leading_empty(&slice.bytes, from) else { break };
             if len < slice.bytes.len() {
-                (slice.bytes, slice.first) = (slice.bytes.slice(len..), next);
+                slice.bytes = slice.bytes.slice(len..);
+                slice.first = next;
                 break;
             }
             if slice.next >= upto.min(self.log_end()) {
@@ -127,14 +128,17 @@ impl LogView {
         let run = Walk::new(bytes).find(|one| std::mem::replace(&mut follows_empty, is_empty(one)) && follows_empty);
         let Some(run) = run else { return slice };
         let full = || Walk::new(bytes).filter(|one| !is_empty(one));
-        let (mut size, mut end, mut next) = (0, 0, slice.next);
+        let mut size = 0;
+        let mut end = 0;
+        let mut next = slice.next;
         for (count, one) in full().enumerate() {
             // The first batch may have no record at or above the fetch offset, so the second one always stays.
             if count >= 2 && one.position > run.position && size + one.header.size() > MAX_COPIED {
                 next = one.header.base_offset;
                 break;
             }
-            (size, end) = (size + one.header.size(), one.end());
+            size = size + one.header.size();
+            end = one.end();
         }
         if size == 0 {
             // kafka-go goes back to offset 1 after a response without any record. So the consumer waits if records are
@@ -160,7 +164,8 @@ impl LogView {
 #[must_use]
 pub fn leading_empty(batches: &[u8], from: Offset) -> Option<(usize, Offset)> {
     let empty = Walk::new(batches).take_while(|walked| {
-        let (header, (batch, later)) = (&walked.header, batches[walked.position..].split_at(walked.header.size()));
+        let header = &walked.header;
+        let (batch, later) = batches[walked.position..].split_at(walked.header.size());
         (header.records == 0 || stalls_reader(header, batch, later, from)) && header.is_checksum_valid(batch)
     });
     empty.last().map(|last| (last.end(), last.header.last_offset() + 1))

@@ -90,7 +90,8 @@ fn indexes_share_their_memory_and_give_it_back() {
     let valid = ValidBatches::check(batch, &BatchLimits::default(), 0).expect("valid");
     let filled = || {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(3, FaultPlan::default()));
-        let (partition, now) = (TopicPartition::new(TopicId(Uuid::from_u128(1)), 0), Now::default());
+        let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
+        let now = Now::default();
         let opened = Log::open(&disk, Path::new("t-0"), partition, config.clone(), &RecoveryInput::default(), now);
         let mut log = opened.expect("opens").0;
         for _ in 0..400 {
@@ -187,7 +188,8 @@ fn a_deleted_record_never_has_the_greatest_timestamp() {
 ///
 /// Leaders no longer store such headers, but logs written by earlier versions contain them.
 fn log_without_greatest(disk: &SimDisk, left_out: Timestamp, offsets: &Range<Offset>) -> Log {
-    let (original, mut copy) = (log(), open(disk, &RecoveryInput::default(), Now::default()));
+    let original = log();
+    let mut copy = open(disk, &RecoveryInput::default(), Now::default());
     let mut from = 0;
     while from < 120 {
         let slice = original.view().read(from, 120, 1, true).expect("reads");
@@ -329,7 +331,8 @@ fn a_rebuilt_index_takes_no_time_from_a_corrupt_header() {
     let mut log = log_on(&disk);
     let job = log.prepare().expect("sealed segments to finish");
     log.prepared(job.run());
-    let (view, path) = (log.view(), |kind| Path::new("t-0").join(file_name(0, kind)));
+    let view = log.view();
+    let path = |kind| Path::new("t-0").join(file_name(0, kind));
     let position = view.read(0, 3, 1 << 20, true).expect("reads").bytes.len() as u64;
     disk.remove_file(&path(FileKind::Index)).expect("it is there");
     (0..2).for_each(|_| drop(log.maintain(Now::default(), 0)));

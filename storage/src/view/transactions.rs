@@ -31,7 +31,8 @@ impl LogView {
     /// [`Log::pass_deleted_batches`](crate::Log::pass_deleted_batches).
     #[must_use]
     pub fn known_last_stable_offset(&self) -> Option<Offset> {
-        let (high_watermark, unstable) = (self.high_watermark(), &self.published.unstable);
+        let high_watermark = self.high_watermark();
+        let unstable = &self.published.unstable;
         let first = (!unstable.is_held()).then(|| unstable.first_offset())?;
         (first >= self.log_start()).then_some(first.min(high_watermark))
     }

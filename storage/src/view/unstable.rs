@@ -59,7 +59,8 @@ pub(crate) struct UnstableTransactions {
 impl Default for UnstableTransactions {
     fn default() -> Self {
         let none = || AtomicI64::new(Offset::MAX);
-        let (is_held, has_deleted) = (false.into(), false.into());
+        let is_held = false.into();
+        let has_deleted = false.into();
         Self { transactions: RwLock::default(), first_offset: none(), next_marker: none(), is_held, has_deleted }
     }
 }

@@ -138,7 +138,9 @@ layout!(
     Configuration,
     |it, out| out.put(&it.generation).put(&it.epoch).put(&it.version).put(&it.voters).all(&it.cut),
     |from, name| {
-        let (generation, epoch, version) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        let generation = from.get(name)?;
+        let epoch = from.get(name)?;
+        let version = from.get(name)?;
         Ok(Self { generation, epoch, version, voters: from.get(name)?, cut: from.when(!from.rest().is_empty(), name)? })
     }
 );
@@ -148,7 +150,9 @@ layout!(
     CompactionState,
     |state, out| out.put(&state.cleaned).put(&state.compared).put(&state.purged).put(&state.horizon),
     |from, name| {
-        let (cleaned, compared, purged) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        let cleaned = from.get(name)?;
+        let compared = from.get(name)?;
+        let purged = from.get(name)?;
         Ok(Self { cleaned, compared, purged, horizon: from.get(name)?, copied: None })
     }
 );

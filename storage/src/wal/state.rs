@@ -211,7 +211,8 @@ impl HardState {
             Record::Truncated { to, epoch, .. } => {
                 self.truncate(*to, *epoch);
                 self.truncated = Some((*to, *epoch));
-                (self.truncating, self.suspect) = (None, false);
+                self.truncating = None;
+                self.suspect = false;
             }
             Record::Truncating { to, epoch, .. } => {
                 self.truncate(*to, *epoch);
@@ -227,7 +228,8 @@ impl HardState {
                 self.recovering = *recovering;
                 // The `recovering` flag now says whether records may be lost. It replaces the two flags that track a
                 // lost page cache, so clear them.
-                (self.lost_cache, self.missed_loss) = (false, false);
+                self.lost_cache = false;
+                self.missed_loss = false;
             }
             // Ignore flushed offsets that follow a failed flush: the kernel then reports success even for pages that it
             // never wrote (rule W7).
@@ -256,7 +258,8 @@ impl HardState {
     /// (KIP-101).
     fn begin_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
         // A new epoch proves that the log was opened, so recovery has handled any page cache loss.
-        (self.lost_cache, self.missed_loss) = (false, false);
+        self.lost_cache = false;
+        self.missed_loss = false;
         self.epochs.retain(|known| known.0 < epoch && known.1 <= start);
         self.epochs.push((epoch, start));
         self.drop_ended_epochs();

@@ -115,7 +115,8 @@ fn truncated(to: Offset, epoch: LeaderEpoch) -> Record {
 
 /// A process start within a boot of the operating system.
 fn start_in(boot_id: &str) -> Record {
-    let (directory, boot_id) = (directory(1), boot_id.to_owned());
+    let directory = directory(1);
+    let boot_id = boot_id.to_owned();
     Record::ProcessStart(ProcessStart { directory, incarnation: 1, boot_id, nonce: 1 })
 }
 
@@ -314,7 +315,8 @@ fn each_start_has_the_next_number_and_keeps_earlier_ones() {
 /// `None` if an incarnation number was reused.
 fn starts_with_power_losses() -> Option<u64> {
     let mut disk = disk(7);
-    let (mut used, mut starts) = (0, 0);
+    let mut used = 0;
+    let mut starts = 0;
     for nonce in 1..200 {
         disk.set_power_off_after(Some(nonce % 40));
         if let Ok(wal) = open(&disk, nonce) {
@@ -322,7 +324,8 @@ fn starts_with_power_losses() -> Option<u64> {
             if incarnation <= used {
                 return None;
             }
-            (used, starts) = (incarnation, starts + 1);
+            used = incarnation;
+            starts = starts + 1;
         }
         disk = disk.crash(CrashKind::Power);
     }
@@ -449,7 +452,8 @@ fn survives(seed: u64, writes: &[(Vec<Record>, bool)], power_off_after: u64) -> 
     let disk = disk(seed);
     drop(open(&disk, 1).map_err(|error| TestCaseError::fail(error.to_string()))?);
     disk.set_power_off_after(Some(power_off_after));
-    let (mut done, mut durable) = (0, 0);
+    let mut done = 0;
+    let mut durable = 0;
     if let Ok(mut wal) = open(&disk, 2) {
         for (records, flush) in writes {
             done += 1;
@@ -512,7 +516,11 @@ proptest! {
 
 #[test]
 fn the_format_is_that_of_earlier_releases() {
-    let (tp, broker, directory, incarnation, nonce) = (tp(7), BrokerId(2), directory(4), 5, 6);
+    let tp = tp(7);
+    let broker = BrokerId(2);
+    let directory = directory(4);
+    let incarnation = 5;
+    let nonce = 6;
     let voters =
         vec![Voter { broker, directory, role: VoterRole::Witness }, Voter { broker, directory, role: VoterRole::Data }];
     let configuration = Configuration { generation: 1, epoch: 2, version: 3, voters, cut: Some(4) };

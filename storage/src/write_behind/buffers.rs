@@ -93,7 +93,8 @@ impl WriteBuffers {
 
     /// Counts a small append, and returns whether it should be buffered. Threads may overwrite each other's counts.
     pub(crate) fn is_busy(&self, now: Instant) -> bool {
-        let (now, lead) = (now.as_micros(), self.options.burst * BUSY_SPACING);
+        let now = now.as_micros();
+        let lead = self.options.burst * BUSY_SPACING;
         let pace = self.pace.load(Relaxed).max(now) + BUSY_SPACING;
         // Under load most appends only read the value, which spares the threads' caches.
         if pace <= now + 2 * lead {
@@ -104,7 +105,8 @@ impl WriteBuffers {
 
     /// Returns a buffer for `file` that takes at least three appends of `size` bytes. Half of the budget stays for readers.
     pub(super) fn lend(&self, key: (TopicPartition, Offset), file: &Arc<BufferedFile>, size: usize) -> Option<Memory> {
-        let (BufferOptions { budget, largest, .. }, mut files) = (self.options, self.files.lock());
+        let BufferOptions { budget, largest, .. } = self.options;
+        let mut files = self.files.lock();
         let fair = 1_usize << (budget / 2 / (files.len() + 1)).max(1).ilog2();
         let len = Some(fair.clamp(largest / SMALLEST_PART, largest)).filter(|len| *len >= 3 * size)?;
         let memory = Memory::take(len, &self.used, budget / 2, budget)?;

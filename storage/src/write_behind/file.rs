@@ -102,7 +102,8 @@ impl BufferedFile {
         buffers: &WriteBuffers,
         key: (TopicPartition, Offset),
     ) -> Result<Option<Buffered>, DiskError> {
-        let (size, held) = (parts.iter().map(|part| part.len()).sum::<usize>(), self.buffer.upgradable_read());
+        let size = parts.iter().map(|part| part.len()).sum::<usize>();
+        let held = self.buffer.upgradable_read();
         let end = pos + size as u64;
         self.is_appended.store(true, Ordering::Relaxed);
         if let Some(pushed) = held.as_ref().filter(|_| end <= self.len()).and_then(|it| it.push(pos, parts, size)) {
@@ -198,7 +199,8 @@ impl File for BufferedFile {
 
     /// A short read that reaches the buffer gets a copy. For a long one, a write is cheaper.
     fn read(&self, pos: u64, len: usize) -> Result<Bytes, DiskError> {
-        let (end, held) = (pos.saturating_add(len as u64), self.buffer.read());
+        let end = pos.saturating_add(len as u64);
+        let held = self.buffer.read();
         let Some(buffer) = held.as_ref().filter(|buffer| end > buffer.start) else {
             drop(held);
             return self.file.read(pos, len);
@@ -208,7 +210,8 @@ impl File for BufferedFile {
             drop(held);
             return self.write_out().map_or_else(|_| self.read_unwritable(pos..end), |()| self.file.read(pos, len));
         };
-        let (before, skipped) = (buffer.start.saturating_sub(pos) as usize, pos.saturating_sub(buffer.start) as usize);
+        let before = buffer.start.saturating_sub(pos) as usize;
+        let skipped = pos.saturating_sub(buffer.start) as usize;
         copy.bytes.resize(before, 0);
         copy.bytes.extend_from_slice(&buffer.memory.read().bytes[skipped..skipped + len - before]);
         drop(held);

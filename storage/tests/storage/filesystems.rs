@@ -125,14 +125,16 @@ fn child_finds_that_flushes_reach_the_device() {
 fn journaled_appends_reach_the_device(place: &Path) {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&std::env::temp_dir()).unwrap());
     let (journal, _) = SharedJournal::open(&disk, SharedJournalOptions::default(), 1).unwrap();
-    let (partition, now) = (TopicPartition::new(TopicId(Uuid::nil()), 0), Now { instant: Instant::ZERO, wall: 1 });
+    let partition = TopicPartition::new(TopicId(Uuid::nil()), 0);
+    let now = Now { instant: Instant::ZERO, wall: 1 };
     let config = LogConfig { journal: journal.clone(), ..LogConfig::default() };
     let (mut log, _) =
         Log::open(&disk, &partition_dir(partition), partition, config, &RecoveryInput::default(), now).unwrap();
     for round in 0..10 {
         let batch = BatchBuilder::new(now.wall, Codec::None).push(None, Some(b"small")).build().unwrap();
         log.append(ValidBatches::check(batch, &BatchLimits::default(), now.wall).unwrap(), 1, now).unwrap();
-        let (work, before) = (log.take_flush().unwrap(), cache_flushes(place));
+        let work = log.take_flush().unwrap();
+        let before = cache_flushes(place);
         let flush_own_files = |files: &[FileRef]| {
             assert_eq!(round, 0, "only the first append to a segment flushes its own file");
             files.iter().try_for_each(|file| file.flush())

@@ -40,7 +40,8 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(root.path()).unwrap());
     let config = LogConfig { segment_bytes: 1 << 20, open_segments: OpenSegments::new(1), ..LogConfig::default() };
     let file = root.path().canonicalize().unwrap().join("topics/a-0/00000000000000000000.log");
-    let (mut log, mut other) = (open(&disk, "topics/a-0", &config), open(&disk, "topics/b-0", &config));
+    let mut log = open(&disk, "topics/a-0", &config);
+    let mut other = open(&disk, "topics/b-0", &config);
     append(&mut log, 40_000);
     let ahead = log.prepare().expect("more than half is used");
 

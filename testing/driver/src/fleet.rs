@@ -122,7 +122,8 @@ impl Fleet {
 
     /// Runs `millrace` with `line`, split at spaces, as its arguments. Returns the standard output.
     pub fn command(&self, line: &str) -> Result<String, BenchError> {
-        let (mut command, folder) = (isolated(&self.launcher.program), self.folder.path());
+        let mut command = isolated(&self.launcher.program);
+        let folder = self.folder.path();
         child::run(command.args(line.split_whitespace()).stdin(Stdio::null()), line, folder, TIMEOUT)?;
         std::fs::read_to_string(folder.join("output")).map_err(failed(1, "read the output of the command line of"))
     }

@@ -82,7 +82,8 @@ fn sample(span: &Range<u64>, stopped: &Receiver<()>) -> Samples {
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
     let mut samples = Samples::default();
     let mut is_running = sleep(Duration::from_nanos(span.start.saturating_sub(now_ns())));
-    let (mut threads, mut cpu_s) = (busy_seconds(), own_cpu_seconds());
+    let mut threads = busy_seconds();
+    let mut cpu_s = own_cpu_seconds();
     while is_running && now_ns() < span.end {
         let begun = now_ns();
         is_running = sleep(STEP);

@@ -60,8 +60,10 @@ type Threads = BTreeMap<u32, Thread>;
 fn threads(pid: u32) -> Threads {
     let read = |entry: fs::DirEntry| {
         let text = |name: &str| fs::read_to_string(entry.path().join(name)).ok();
-        let ((user_s, system_s), status) = (cpu_seconds(&text("stat")?)?, text("status")?);
-        let (name, wake_ups) = (value(&status, "Name")?.to_owned(), kib(&status, "voluntary_ctxt_switches")?);
+        let (user_s, system_s) = cpu_seconds(&text("stat")?)?;
+        let status = text("status")?;
+        let name = value(&status, "Name")?.to_owned();
+        let wake_ups = kib(&status, "voluntary_ctxt_switches")?;
         Some((entry.file_name().to_str()?.parse().ok()?, Thread { name, cpu_s: user_s + system_s, wake_ups }))
     };
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
@@ -145,7 +147,8 @@ impl Meter {
     /// `None` if there is no such process.
     pub fn read(&self) -> Option<BrokerUse> {
         let mut sum = Usage::default();
-        let (mut pids, mut all_threads) = (Vec::new(), Vec::new());
+        let mut pids = Vec::new();
+        let mut all_threads = Vec::new();
         for (pid, (before, threads_before)) in self.pids.iter().zip(&self.before) {
             let (Some(before), Some(after)) = (before, Usage::read(*pid)) else { continue };
             pids.push(*pid);

@@ -102,7 +102,8 @@ impl Spread {
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
-        let (min, max) = (*sorted.first()?, *sorted.last()?);
+        let min = *sorted.first()?;
+        let max = *sorted.last()?;
         let middle = sorted.len() / 2;
         let high = *sorted.get(middle)?;
         let median = match sorted.len() % 2 {
@@ -130,7 +131,8 @@ impl Ratio {
     /// Compares the values of two clusters. `a[i]` and `b[i]` must come from back-to-back runs. Returns `None` if
     /// either slice is empty.
     pub fn of(a: &[f64], b: &[f64]) -> Option<Self> {
-        let (spread_a, spread_b) = (Spread::of(a)?, Spread::of(b)?);
+        let spread_a = Spread::of(a)?;
+        let spread_b = Spread::of(b)?;
         let pairs: Vec<f64> = a.iter().zip(b).filter_map(|(a, b)| ratio(*b, *a)).collect();
         let pairs = Spread::of(&pairs).map(|spread| (spread.min, spread.max));
         Some(Self { a: spread_a, b: spread_b, b_by_a: ratio(spread_b.median, spread_a.median), pairs })

@@ -69,7 +69,8 @@ impl Stored {
 
     /// Returns the gain when it has reached `least`, or has stopped growing.
     fn await_gain(&self, least: u64) -> Result<u64, BenchError> {
-        let (mut highest, mut grown_at) = (0, now_ns());
+        let mut highest = 0;
+        let mut grown_at = now_ns();
         loop {
             match self.gain() {
                 Ok(gain) if gain >= least => return Ok(gain),

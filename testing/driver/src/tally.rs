@@ -223,7 +223,8 @@ mod tests {
 
     #[test]
     fn refused_records_with_different_keys_share_a_fault() {
-        let (mut outcome, code) = (Outcome::default(), ErrorCode::InvalidRecord);
+        let mut outcome = Outcome::default();
+        let code = ErrorCode::InvalidRecord;
         for key in ["a", "b"] {
             outcome.undelivered(&ClientError::Broker { api: "Produce", code, message: Some(key.into()) });
         }

@@ -11,11 +11,13 @@ impl Kafka {
     pub(crate) fn coordinate(&mut self, request: &RequestKind) -> Option<ResponseKind> {
         Some(match request {
             RequestKind::FindCoordinator(_) => {
-                let (response, (id, host, port)) = (m::FindCoordinatorResponse::default(), self.broker);
+                let response = m::FindCoordinatorResponse::default();
+                let (id, host, port) = self.broker;
                 response.with_node_id(id.into()).with_host(text(host)).with_port(port).into()
             }
             RequestKind::JoinGroup(request) => {
-                let (protocol, member) = (&request.protocols[0], JoinGroupResponseMember::default());
+                let protocol = &request.protocols[0];
+                let member = JoinGroupResponseMember::default();
                 m::JoinGroupResponse::default()
                     .with_generation_id(self.asked as i32)
                     .with_protocol_name(Some(protocol.name.clone()))
@@ -49,7 +51,8 @@ impl Kafka {
     fn store_offsets(&mut self, request: &m::OffsetCommitRequest) -> m::OffsetCommitResponse {
         let topics = request.topics.iter().map(|topic| {
             let rows = topic.partitions.iter().map(|row| {
-                let (partition, offset) = (row.partition_index, row.committed_offset);
+                let partition = row.partition_index;
+                let offset = row.committed_offset;
                 let is_early = self.is_strict && offset > self.log(&topic.name, partition).end;
                 assert!(!is_early, "an offset came before its records");
                 let offsets = self.groups.entry(request.group_id.to_string()).or_default();

@@ -65,7 +65,8 @@ impl Log {
 
     /// Returns the last common epoch with its end, if the reader has records that this log lacks.
     pub(crate) fn divergence(&self, asked: &FetchPartition) -> Option<EpochEndOffset> {
-        let (offset, last_epoch) = (asked.fetch_offset, asked.last_fetched_epoch);
+        let offset = asked.fetch_offset;
+        let last_epoch = asked.last_fetched_epoch;
         let epoch = self.epochs.range(..=last_epoch).next_back().map_or(0, |(epoch, _)| *epoch);
         let end = self.epochs.range(last_epoch + 1..).next().map_or(self.end, |(_, first)| self.start.max(*first));
         let diverges = last_epoch >= 0 && offset >= self.start && (epoch < last_epoch || end < offset);

@@ -31,7 +31,8 @@ impl Kafka {
                     return row.with_error_code(self.produce_error);
                 }
                 let batch = data.records.as_ref().expect("records");
-                let (forgets_batches, takes_any) = (self.forgets_batches, self.takes_any_first_sequence);
+                let forgets_batches = self.forgets_batches;
+                let takes_any = self.takes_any_first_sequence;
                 match self.log(&topic.name, data.index).produce(batch, forgets_batches, takes_any) {
                     Ok(offset) => row.with_base_offset(offset),
                     Err(code) if self.is_strict => panic!("{code}"),
@@ -59,7 +60,8 @@ impl Kafka {
     }
 
     fn read(&self, topic: &str, asked: &FetchPartition, is_stable: bool) -> Result<PartitionData, ErrorCode> {
-        let (log, offset) = (self.led(topic, asked.partition, asked.current_leader_epoch)?, asked.fetch_offset);
+        let log = self.led(topic, asked.partition, asked.current_leader_epoch)?;
+        let offset = asked.fetch_offset;
         let row = PartitionData::default().with_log_start_offset(log.start).with_high_watermark(log.end);
         if let Some(common) = log.divergence(asked) {
             return Ok(row.with_diverging_epoch(common));

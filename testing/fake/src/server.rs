@@ -97,7 +97,9 @@ impl Server {
     }
 
     fn serve(&self, mut stream: TcpStream) -> Option<()> {
-        let (id, mut session, mut length) = (self.with(|kafka| kafka.id.clone()), Vec::new(), [0; 4]);
+        let id = self.with(|kafka| kafka.id.clone());
+        let mut session = Vec::new();
+        let mut length = [0; 4];
         loop {
             let mut frame = Vec::new();
             stream.read_exact(&mut length).ok()?;
@@ -113,7 +115,8 @@ impl Server {
     }
 
     fn answer(&self, request: &mut RequestKind, session: &mut Vec<FetchTopic>) -> Result<ResponseKind, Unanswered> {
-        let (mut kafka, mut is_in_session) = (self.kafka.lock().expect("no panic"), false);
+        let mut kafka = self.kafka.lock().expect("no panic");
+        let mut is_in_session = false;
         if let RequestKind::Fetch(fetch) = request {
             is_in_session = kafka.has_sessions && fetch.session_epoch >= 0;
             if is_in_session {

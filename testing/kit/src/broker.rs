@@ -197,8 +197,8 @@ impl Starting {
             let line = self.0.banner.iter().find_map(|line| line.strip_prefix(before))?;
             Some(line.rsplit('/').next()?.parse().expect("an address"))
         };
-        (self.0.address, self.0.admin) =
-            (address("listening on ").expect("a listener"), address("admin on ").unwrap_or(NOWHERE));
+        self.0.address = address("listening on ").expect("a listener");
+        self.0.admin = address("admin on ").unwrap_or(NOWHERE);
         Ok(self.0)
     }
 

@@ -74,8 +74,10 @@ impl Cluster {
 
     /// Creates a topic by sending the request to broker `by`.
     pub fn create(&self, by: usize, topic: &SharedTopic<'_>, replicas: usize) {
-        let (partitions, replicas) = (i32::try_from(topic.partitions), i16::try_from(replicas));
-        let (partitions, replicas) = (partitions.expect("small"), replicas.expect("small"));
+        let partitions = i32::try_from(topic.partitions);
+        let replicas = i16::try_from(replicas);
+        let partitions = partitions.expect("small");
+        let replicas = replicas.expect("small");
         let mut may_exist = false;
         until("the topic is created", || {
             let mut client = self.broker(by).connect();

@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn dropping_the_value_kills_the_process() {
         let mut process = Process::start(Command::new("sleep").arg("600")).unwrap();
-        let (id, pid) = (process.id(), Pid::from_child(&process.child));
+        let id = process.id();
+        let pid = Pid::from_child(&process.child);
         assert!(process.ended().unwrap().is_none() && running().contains(&pid));
         drop(process);
         assert!(!running().contains(&pid) && !std::fs::exists(format!("/proc/{id}")).unwrap());

@@ -33,7 +33,8 @@ pub fn decode<R: Request>(mut bytes: Bytes, version: i16) -> io::Result<R::Respo
 
 /// Reads a frame, and returns it without its length. Memory grows with the bytes that arrive, not with that length.
 pub fn read_frame(stream: &mut impl Read) -> io::Result<Bytes> {
-    let (mut length, mut frame) = ([0; 4], Vec::new());
+    let mut length = [0; 4];
+    let mut frame = Vec::new();
     stream.read_exact(&mut length)?;
     let mut rest = stream.take(u32::from_be_bytes(length).into());
     rest.read_to_end(&mut frame)?;

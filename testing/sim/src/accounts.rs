@@ -73,7 +73,8 @@ impl Password {
 #[must_use]
 pub fn initial_users(mechanism: ScramMechanism, has_greedy_user: bool) -> InitialUsers {
     let user = |Account { user, password }| {
-        let (salt, iterations) = (password.salt(), ScramMechanism::MIN_ITERATIONS);
+        let salt = password.salt();
+        let iterations = ScramMechanism::MIN_ITERATIONS;
         let credential = derive_credential(mechanism, password.salted(mechanism).expose(), salt, iterations);
         UserCredential { name: String::from(user), mechanism, credential }
     };

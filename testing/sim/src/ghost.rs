@@ -42,7 +42,8 @@ impl Mirror {
     /// # Errors
     /// The log cannot be read.
     pub fn follow(&mut self, view: &PartitionView) -> Result<Vec<Offset>, String> {
-        let (start, end) = (view.log.local_start(), view.log.log_end());
+        let start = view.log.local_start();
+        let end = view.log.log_end();
         if end < self.end || start > self.end {
             self.batches.retain(|_, batch| batch.last < end);
             self.end = end.min(self.end).max(start);
@@ -170,7 +171,8 @@ impl Ghost {
     /// The commits of a corrupted leader are not recorded. So any batch below `compared` counts as committed too.
     /// That also covers the batches that a forced recovery has replaced.
     fn originals(&self, base: Offset, batch: Rec, compared: Offset) -> Option<Vec<(Offset, Rec)>> {
-        let (mut originals, mut next) = (Vec::new(), base);
+        let mut originals = Vec::new();
+        let mut next = base;
         while next <= batch.last {
             let committed = self.passed.get(&next).or_else(|| self.committed.get(&next)).map(|(known, _)| known);
             let seen = || self.batches.get(&(next, batch.epoch)).filter(|_| next < compared).map(|(known, _)| known);

@@ -205,7 +205,8 @@ impl History {
         self.acks += 1;
         let commits = self.commits.entry((group.to_owned(), part.clone())).or_default();
         if let Some(commit) = commits.get_mut(number) {
-            (commit.acked, commit.epoch) = (Some(tick), epoch);
+            commit.acked = Some(tick);
+            commit.epoch = epoch;
         }
     }
 

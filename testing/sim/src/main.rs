@@ -204,9 +204,12 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     all.retain(|rule| rule.belongs_to(arguments.profile()));
     all.retain(|rule| !arguments.expected_only || rule.catcher(arguments.profile()) == Catcher::Simulator);
-    let (mut noticed, mut missed, mut unbroken) = (0_u32, 0_u32, BTreeMap::new());
+    let mut noticed = 0_u32;
+    let mut missed = 0_u32;
+    let mut unbroken = BTreeMap::new();
     for rule in &all {
-        let (name, catcher) = (&rule.name, rule.catcher(arguments.profile()));
+        let name = &rule.name;
+        let catcher = rule.catcher(arguments.profile());
         let sweep = Sweep { mutation: Some(name.clone()), ..arguments.sweep() };
         match sweep.first_notice(&mut unbroken)? {
             Some((seed, violation)) => {

@@ -177,7 +177,8 @@ impl Options {
     /// The sizes of the shared journal. They follow from other options, so that stored seeds keep their values.
     #[must_use]
     pub fn shared_journal(&self) -> SharedJournalOptions {
-        let (least, max_entry) = (4_096 + 4 * self.journal_room, [0, 150, 500, 4_000][self.safety_ms as usize % 4]);
+        let least = 4_096 + 4 * self.journal_room;
+        let max_entry = [0, 150, 500, 4_000][self.safety_ms as usize % 4];
         let budget = [0, 0, 2_048, 1 << 20][self.safety_ms as usize / 4 % 4];
         let buffers = millrace_storage::BufferOptions { budget, largest: 2_048, burst: 0 };
         SharedJournalOptions { max_bytes: 4 * least, least, per_log: 2_048, max_entry, buffers }

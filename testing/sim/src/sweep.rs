@@ -100,7 +100,8 @@ impl Sweep {
     /// # Errors
     /// The mutation is unknown.
     pub fn run(&self, on_report: impl Fn(&Report) + Sync) -> Result<Totals, String> {
-        let (next, stop) = (AtomicU64::new(self.seeds.start), AtomicBool::new(false));
+        let next = AtomicU64::new(self.seeds.start);
+        let stop = AtomicBool::new(false);
         let totals = Mutex::new(Totals::default());
         let work = || {
             while !stop.load(Ordering::Relaxed) {

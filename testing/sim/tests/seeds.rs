@@ -277,7 +277,8 @@ fn lost_clusters_are_restored_in_the_first_seeds() {
 fn broken_rules_of_restores_adoptions_and_journals_are_noticed() {
     let kinds = [(Profile::Restore, "--restore"), (Profile::Adoption, "--adoption"), (Profile::Journals, "--journals")];
     for (profile, option) in kinds {
-        let (rules, mut unbroken) = (mutation::all().into_iter(), BTreeMap::new());
+        let rules = mutation::all().into_iter();
+        let mut unbroken = BTreeMap::new();
         for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
             let mutation = Some(rule.name.clone());
             let sweep =

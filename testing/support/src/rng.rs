@@ -63,7 +63,8 @@ impl SeededRng {
 
     /// Draws a number below `bound`. Returns 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        let (number, bound) = (self.number(), bound.max(1));
+        let number = self.number();
+        let bound = bound.max(1);
         match self.0 {
             Generator::Scaled(_) => ((u128::from(number) * u128::from(bound)) >> 64) as u64,
             Generator::Modular(_) => number % bound,
@@ -135,7 +136,8 @@ mod tests {
         let mut rng = SeededRng::congruential(7);
         assert_eq!([1000, 90, 7, 100_000].map(|bound| rng.below(bound)), [278, 71, 2, 18673]);
 
-        let (mut rng, mut shuffled) = (SeededRng::xorshift(7, 3), list);
+        let mut rng = SeededRng::xorshift(7, 3);
+        let mut shuffled = list;
         rng.shuffle(&mut shuffled);
         assert_eq!(shuffled, [0, 2, 3, 6, 4, 1, 5]);
         assert_eq!([rng.below(1000), rng.between(10, 99), *rng.choose(&list).unwrap()], [453, 31, 5]);

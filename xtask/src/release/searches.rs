@@ -220,7 +220,8 @@ impl Search {
     pub(super) fn report(&self, results: &Results) -> bool {
         let is_enough = self.missing(results) == 0;
         let state = if is_enough { "passed" } else { "missing" };
-        let (passed, need) = (self.passed(results), self.need);
+        let passed = self.passed(results);
+        let need = self.need;
         let unit = if matches!(self.work, Work::Fuzz(_)) { "s" } else { "seeds" };
         let amounts = format!(
             ": {} of {} {unit} since the last release, {} of {} on this code",

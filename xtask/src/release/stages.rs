@@ -299,7 +299,8 @@ impl Checkout<'_> {
 
 /// Returns the path of the Python module `first`, and of those that it imports from the repository.
 fn scripts(root: &Path, first: &str) -> Result<BTreeSet<String>, String> {
-    let (mut found, mut waiting) = (BTreeSet::new(), vec![first.to_owned()]);
+    let mut found = BTreeSet::new();
+    let mut waiting = vec![first.to_owned()];
     while let Some(module) = waiting.pop() {
         for path in ["testing/checks", "bench"].map(|folder| format!("{folder}/{module}.py")) {
             let text = results::read(&root.join(&path))?;

@@ -51,8 +51,8 @@ mod tests {
     #[test]
     fn a_file_that_deletes_is_on_the_page() {
         let faults = |code: &str, page: &str| {
-            let (sources, texts) =
-                (vec![Source::new("storage/src/a.rs", code)], vec![(PAGE.to_owned(), page.to_owned())]);
+            let sources = vec![Source::new("storage/src/a.rs", code)];
+            let texts = vec![(PAGE.to_owned(), page.to_owned())];
             check(&Project { tree: Tree::default(), sources, texts }).len()
         };
         let deletes = "fn a() { disk.remove_file(path); }";

@@ -84,7 +84,8 @@ fn anchors(text: &str) -> Vec<String> {
     for title in prose(text).filter_map(|(_, line)| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')) {
         let mut plain = title.trim().to_lowercase().replace(' ', "-");
         plain.retain(|c| c.is_alphanumeric() || "-_".contains(c));
-        let (mut anchor, mut repeats) = (plain.clone(), 0);
+        let mut anchor = plain.clone();
+        let mut repeats = 0;
         while found.contains(&anchor) {
             repeats += 1;
             anchor = format!("{plain}-{repeats}");

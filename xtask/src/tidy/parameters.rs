@@ -34,7 +34,9 @@ fn function_name(line: &str) -> Option<&str> {
 
 /// Whether the signature at the start of `code` has a parameter of the form `(a, b): T`.
 fn has_tuple_pattern(code: impl Iterator<Item = char>) -> bool {
-    let (mut depth, mut previous, mut is_tuple) = (0, ' ', false);
+    let mut depth = 0;
+    let mut previous = ' ';
+    let mut is_tuple = false;
     for c in code.filter(|c| !c.is_whitespace()) {
         match c {
             '{' | ';' if depth == 0 => break,

@@ -83,7 +83,8 @@ fn index(text: &str, found: &mut Vec<Violation>) -> Index {
 
 /// Returns the letter and the value of a word that has the form of a number.
 fn parse(word: &str) -> Option<(char, u8)> {
-    let (letter, digits) = (word.chars().next().filter(char::is_ascii_uppercase)?, word.get(1..)?);
+    let letter = word.chars().next().filter(char::is_ascii_uppercase)?;
+    let digits = word.get(1..)?;
     if digits.len() > 2 || digits.starts_with(['0', '+']) {
         return None;
     }
@@ -170,7 +171,8 @@ mod tests {
 
     #[test]
     fn the_object_store_may_be_in_a_heading_although_a_rule_has_its_name() {
-        let (row, rules) = ("| S3 | things | [a.md](../a.md) |", "**S3** Three.\n");
+        let row = "| S3 | things | [a.md](../a.md) |";
+        let rules = "**S3** Three.\n";
         assert_eq!(faults(row, &format!("{rules}## Backups on S3\n"), ""), Vec::<String>::new());
         assert_eq!(faults(row, &rules.repeat(2), ""), ["2: S3 is defined twice"]);
     }

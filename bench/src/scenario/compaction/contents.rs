@@ -42,7 +42,8 @@ impl Contents {
         let mut contents = Self { last: vec![0; options.keys as usize], filler };
         let mut config = ProducerConfig::new(&stage.bootstrap);
         config.batch_size = 64 << 10;
-        let (producer, mut random) = (secure(config).connect().await?, Random::new(1));
+        let producer = secure(config).connect().await?;
+        let mut random = Random::new(1);
         let empty = ProducerRecord::to(stage.topic.as_str());
         let mut deliveries = std::collections::VecDeque::<Delivery>::new();
         for number in 0..options.records() {
@@ -87,7 +88,8 @@ impl Contents {
         config.offset_reset = OffsetReset::Earliest;
         let consumer = secure(config).connect().await?;
         consumer.assign(&(0..stage.partitions).map(|at| TopicPartition::new(&*stage.topic, at)).collect::<Vec<_>>())?;
-        let (mut seen, mut ends) = (vec![false; self.last.len()], 0);
+        let mut seen = vec![false; self.last.len()];
+        let mut ends = 0;
         while ends < stage.partitions {
             let records = consumer.poll(TIMEOUT).await?;
             if records.is_empty() {
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn only_one_copy_of_the_last_value_is_no_fault() {
-        let (contents, mut seen) = (Contents { last: vec![7], filler: 8 }, [false]);
+        let contents = Contents { last: vec![7], filler: 8 };
+        let mut seen = [false];
         let mut judge = |key: u64, number: u64, seed: u64| {
             contents.judge(
                 &key.to_be_bytes(),

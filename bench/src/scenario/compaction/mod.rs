@@ -42,10 +42,13 @@ pub(super) fn run(
     addresses.iter().try_for_each(|address| partition_sizes(address, &stage.topic, stage.partitions).map(drop))?;
     let contents = runtime.block_on(prepare(options, stage))?;
     let probe = runtime.block_on(Probe::start(&stage.bootstrap, probe_topic))?;
-    let (meter, idle_from) = (Meter::start(&stage.pids), now_ns());
+    let meter = Meter::start(&stage.pids);
+    let idle_from = now_ns();
     let generator = Generator::watch(idle_from..u64::MAX);
     std::thread::sleep(options.idle);
-    let (idle, meter, from) = (meter.stop(), Meter::start(&stage.pids), now_ns());
+    let idle = meter.stop();
+    let meter = Meter::start(&stage.pids);
+    let from = now_ns();
     runtime.block_on(configure(stage, &[("cleanup.policy", "compact")]))?;
     let course = watch(options, stage, &addresses, &meter, brokers)?;
     generator.judge(&mut outcome);
@@ -53,7 +56,8 @@ pub(super) fn run(
     let probed = runtime.block_on(probe.finish(&spans, &mut outcome))?;
     Stored::from_start(&stage.bootstrap, probe_topic).check(probed..=u64::MAX, &mut outcome);
     runtime.block_on(contents.check(stage, &mut outcome))?;
-    let (records, seconds) = (options.records(), (course.ended - from) as f64 / 1e9);
+    let records = options.records();
+    let seconds = (course.ended - from) as f64 / 1e9;
     let bytes = records * u64::from(options.record_size);
     outcome.lower_is_better("time until compacted, s", seconds);
     outcome.lower_is_better("size after compaction, MB", course.size as f64 / 1e6);

@@ -60,7 +60,8 @@ async fn produce(producer: Producer, record: ProducerRecord, is_over: Arc<Atomic
     let (deliveries, mut pending) = mpsc::channel::<(u64, Delivery)>(DELIVERIES_MAX);
     let producer = &producer;
     let sending = async move {
-        let (mut tick, mut values) = (tokio::time::interval(INTERVAL), Values::new(1));
+        let mut tick = tokio::time::interval(INTERVAL);
+        let mut values = Values::new(1);
         while !is_over.load(Ordering::Relaxed) {
             let due = next_due(&mut tick).await;
             if deliveries.send((due, producer.send(record.clone().value(values.value(100))).await?)).await.is_err() {

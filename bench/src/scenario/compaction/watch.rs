@@ -42,7 +42,8 @@ pub(super) fn watch(
     meter: &Meter,
     mut brokers: Option<&mut dyn Killable>,
 ) -> Result<Course, BenchError> {
-    let (begun, mut random) = (now_ns(), Random::new(unix_ms().unsigned_abs()));
+    let begun = now_ns();
+    let mut random = Random::new(unix_ms().unsigned_abs());
     let mut course = Course { ended: begun, size: u64::MAX, ..Course::default() };
     let mut next_kill = random.delay_below(2 * options.kill_every);
     let mut total = 0;
@@ -50,7 +51,10 @@ pub(super) fn watch(
         let used = meter.read();
         course.peak_mib = course.peak_mib.max(used.as_ref().map_or(0.0, |used| used.anonymous_mib));
         if let Some((largest, sum)) = sizes(stage, addresses).filter(|(_, sum)| *sum != total) {
-            (course.ended, course.size, course.broker, total) = (now_ns(), largest, used, sum);
+            course.ended = now_ns();
+            course.size = largest;
+            course.broker = used;
+            total = sum;
         }
         if course.size <= Contents::compacted_size_max(options) && since(course.ended) >= QUIET {
             return Ok(course);
@@ -63,7 +67,8 @@ pub(super) fn watch(
             Some(brokers) => {
                 let ids = brokers.ids();
                 brokers.crash(ids.get(random.below(ids.len())).copied().unwrap_or(1), Duration::ZERO)?;
-                (course.kills, course.ended) = (course.kills + 1, now_ns());
+                course.kills = course.kills + 1;
+                course.ended = now_ns();
                 next_kill = since(begun) + random.delay_below(2 * options.kill_every);
             }
             None => std::thread::sleep(POLL),
@@ -74,7 +79,8 @@ pub(super) fn watch(
 /// Returns the size of the topic in bytes: by the largest replica of each partition, and of all replicas. Returns `None`
 /// if a broker does not answer or a partition is missing.
 fn sizes(stage: &Stage, addresses: &[String]) -> Option<(u64, u64)> {
-    let (mut largest, mut sum) = (BTreeMap::new(), 0);
+    let mut largest = BTreeMap::new();
+    let mut sum = 0;
     for address in addresses {
         for (partition, size) in partition_sizes(address, &stage.topic, stage.partitions).ok()? {
             largest.entry(partition).and_modify(|known: &mut u64| *known = size.max(*known)).or_insert(size);

@@ -117,7 +117,8 @@ fn report(
     done: &str,
     outcomes: impl Iterator<Item = millrace_client::Result<Vec<Acl>>>,
 ) -> Result<(), CliError> {
-    let (mut outcomes, mut failures) = (outcomes.collect::<Vec<_>>(), Failures::default());
+    let mut outcomes = outcomes.collect::<Vec<_>>();
+    let mut failures = Failures::default();
     outcomes.dedup();
     let changed = outcomes.into_iter().filter_map(|outcome| failures.keep(outcome.map_err(CliError::from)));
     let changed: Vec<Acl> = changed.flatten().collect();
@@ -144,7 +145,9 @@ fn print(connect: &ConnectFlags, acls: &[Acl], done: Option<&str>) -> Result<(),
 fn text(acls: &[Acl]) -> Vec<String> {
     let heads = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
     let row = |acl: &Acl| {
-        let (permission, operation, kind) = (acl.permission.name(), acl.operation.name(), acl.resource_type.name());
+        let permission = acl.permission.name();
+        let operation = acl.operation.name();
+        let kind = acl.resource_type.name();
         [&acl.principal, permission, operation, kind, &acl.resource_name, acl.pattern_type.name(), &acl.host]
             .map(str::to_owned)
     };

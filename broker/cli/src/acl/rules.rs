@@ -101,7 +101,8 @@ impl Rules {
         if self.principal.is_empty() {
             return Err(CliError::new("name the user with --principal; --user is the user who runs this command"));
         }
-        let (resources, any_host) = (self.resources()?, [WILDCARD.to_owned()]);
+        let resources = self.resources()?;
+        let any_host = [WILDCARD.to_owned()];
         if resources.is_empty() {
             return Err(CliError::new(
                 "name a resource with --topic, --group, --transactional-id or --cluster, or a --role",
@@ -112,7 +113,9 @@ impl Rules {
         for (resource_type, name, pattern_type) in resources {
             for operation in self.checked_operations(resource_type)? {
                 for (principal, host) in self.principal.iter().flat_map(|it| hosts.iter().map(move |host| (it, host))) {
-                    let (resource_name, principal, host) = (name.to_owned(), principal.clone(), host.clone());
+                    let resource_name = name.to_owned();
+                    let principal = principal.clone();
+                    let host = host.clone();
                     let permission = if self.deny { Permission::Deny } else { Permission::Allow };
                     acls.insert(Acl {
                         resource_type,
@@ -195,7 +198,8 @@ impl Rules {
     }
 
     fn checked_operations(&self, kind: ResourceType) -> Result<Vec<Operation>, CliError> {
-        let (operations, known) = (self.operations(kind), operations_of(kind));
+        let operations = self.operations(kind);
+        let known = operations_of(kind);
         let problem = match operations.iter().find(|operation| !known.contains(operation)) {
             Some(unknown) => format!("{unknown} is not an operation on a {kind}"),
             None if operations.is_empty() => {

@@ -56,7 +56,8 @@ pub(super) fn run(flags: &AdminFlags, kind: JobKind, args: &JobArgs) -> CliResul
 
 async fn wait(flags: &AdminFlags, mut job: AdoptionJob) -> Result<AdoptionJob, CliError> {
     let clock = Clock::start();
-    let (mut seen, mut line) = (clock.instant(), clock.instant());
+    let mut seen = clock.instant();
+    let mut line = clock.instant();
     while job.state == JobState::Running {
         if seen.since(line) >= LINE_INTERVAL {
             line = seen;
@@ -88,7 +89,8 @@ pub(super) fn list(flags: &AdminFlags, cancel: bool) -> Result<(), CliError> {
 }
 
 fn summary(job: &AdoptionJob) -> String {
-    let (took, records) = (time(Some(job.seconds)), counted(job.records, "record"));
+    let took = time(Some(job.seconds));
+    let records = counted(job.records, "record");
     let state = match job.state {
         JobState::Running => {
             let percent = job.offsets_done.saturating_mul(100) / job.offsets.max(1);
@@ -110,7 +112,8 @@ fn summary(job: &AdoptionJob) -> String {
             format!("{records} written and {} set at the source", counted(job.group_offsets, "group offset"))
         }
     };
-    let (topics, partitions) = (counted(job.topics, "topic"), counted(job.partitions, "partition"));
+    let topics = counted(job.topics, "topic");
+    let partitions = counted(job.partitions, "partition");
     format!("{} of {topics} with {partitions}: {state}; {work}", job.kind.name())
 }
 

@@ -50,9 +50,12 @@ pub(super) async fn run(
     slow_flags: &AdminFlags,
     waive: Option<&Vec<String>>,
 ) -> Result<(), CliError> {
-    let (mut status, clock) = (flags.get::<AdoptionStatus>("adoption").await?, Clock::start());
+    let mut status = flags.get::<AdoptionStatus>("adoption").await?;
+    let clock = Clock::start();
     let Some(waive) = waive else { return print(flags.json, &json!(status), || text(&status)) };
-    let (mut answered, mut next_line, mut unmet) = (clock.instant(), clock.instant(), Vec::new());
+    let mut answered = clock.instant();
+    let mut next_line = clock.instant();
+    let mut unmet = Vec::new();
     loop {
         if status.link.is_none() {
             return Err(CliError::missing("there is no link to wait for"));
@@ -65,7 +68,8 @@ pub(super) async fn run(
         };
         match look.await {
             Ok((check, newer)) => {
-                (status, answered) = (newer, clock.instant());
+                status = newer;
+                answered = clock.instant();
                 let is_ready = check.as_ref().is_some_and(|check| check.ready);
                 unmet = check.map(|check| check.unmet).unwrap_or_default();
                 if is_ready || unmet.iter().any(|one| one.effect == ConditionEffect::Stops) {
@@ -123,7 +127,8 @@ fn pace(progress: &MirrorProgress) -> String {
     let Some(lag) = lag(progress) else { return state(progress) };
     let head = format!("{}, {} to copy", state(progress), counted(lag, "offset"));
     let percent = progress.copied.saturating_mul(100) / progress.copied.saturating_add(lag).max(1);
-    let (copied, added) = (HumanCount(progress.copied_per_second), HumanCount(progress.added_per_second));
+    let copied = HumanCount(progress.copied_per_second);
+    let added = HumanCount(progress.added_per_second);
     match progress.seconds_left {
         Some(0) => head,
         Some(left) => format!("{head}, {percent} % done, {copied} a second, {} left", time(Some(left))),
@@ -133,7 +138,8 @@ fn pace(progress: &MirrorProgress) -> String {
 
 fn summary(status: &AdoptionStatus) -> Vec<String> {
     let pace = status.progress.filter(|_| status.mirrors > 0).map(|progress| format!(": {}", pace(&progress)));
-    let (mirrors, promoted) = (counted(status.mirrors as u64, "mirror"), counted(status.promoted as u64, "topic"));
+    let mirrors = counted(status.mirrors as u64, "mirror");
+    let promoted = counted(status.promoted as u64, "topic");
     let mut lines = vec![format!("{mirrors}{}; {promoted} promoted.", pace.unwrap_or_default())];
     if status.mirrors > 0 && status.link.is_some() {
         // The count is that of the last round, and `--wait` may have imported further groups since.
@@ -150,18 +156,22 @@ fn summary(status: &AdoptionStatus) -> Vec<String> {
 
 pub(super) fn text(status: &AdoptionStatus) -> Vec<String> {
     let link = status.link.as_ref().map(|link| {
-        let (name, addresses) = (&link.name, link.addresses.join(","));
+        let name = &link.name;
+        let addresses = link.addresses.join(",");
         let except = if link.exclude.is_empty() { String::new() } else { format!(" except {}", link.exclude) };
         format!("Link {name}: cluster {} at {addresses}, topics {}{except}", link.cluster_id, link.pattern)
     });
     let row = |AdoptedTopic { name, fenced, progress }: &AdoptedTopic| {
-        let (lag, state) = (lag(progress), state(progress) + if *fenced { ", fenced" } else { "" });
-        let (behind, left) = (time(lag.and(Some(progress.lag_seconds))), time(lag.and(progress.seconds_left)));
+        let lag = lag(progress);
+        let state = state(progress) + if *fenced { ", fenced" } else { "" };
+        let behind = time(lag.and(Some(progress.lag_seconds)));
+        let left = time(lag.and(progress.seconds_left));
         [name.clone(), state, progress.partitions.to_string(), cell(lag), behind, left]
     };
     let hidden = status.total.saturating_sub(status.topics.len());
     let stop = |StoppedMirror { topic, partition, state, cause }: &_| format!("{topic}-{partition}, {state}: {cause}");
-    let (stray, moved) = (status.stray.iter().map(range).collect(), &status.moved_groups);
+    let stray = status.stray.iter().map(range).collect();
+    let moved = &status.moved_groups;
     [
         vec![link.unwrap_or_else(|| "There is no link. `millrace adopt --from HOST:PORT` starts one.".to_owned())],
         summary(status),
@@ -200,14 +210,16 @@ pub(crate) async fn mirrors_among(
     admin: &Admin,
     topics: &[TopicDescription],
 ) -> Result<BTreeMap<String, MirrorProgress>, CliError> {
-    let (mut mirrors, mut offset) = (BTreeMap::new(), 0);
+    let mut mirrors = BTreeMap::new();
+    let mut offset = 0;
     let mut asks = topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_epoch >= FIRST_MIRROR_EPOCH);
     while asks {
         let path = format!("/api/v1/adoption?sort=name&limit={PAGE}&offset={offset}");
         let answer = exchange(admin, &Command { method: "GET".to_owned(), path, body: None }).await?;
         let Some((code, body)) = answer.filter(|(code, _)| !(400..500).contains(code)) else { break };
         let page: AdoptionStatus = read("the adoption", code, body)?;
-        (offset, asks) = (offset + PAGE, offset + PAGE < page.total);
+        offset += PAGE;
+        asks = offset < page.total;
         let found = page.topics.into_iter().filter(|topic| topic.progress.state > MirrorState::Promoting);
         mirrors.extend(found.map(|topic| (topic.name, topic.progress)));
     }

@@ -9,8 +9,11 @@ use crate::Cli;
 
 fn following(state: MirrorState, seconds_left: Option<u64>) -> AdoptionStatus {
     let mut progress = MirrorProgress::default();
-    (progress.state, progress.seconds_left) = (state, seconds_left);
-    (progress.copied, progress.lag, progress.copied_per_second) = (1_000, 3_000, 40);
+    progress.state = state;
+    progress.seconds_left = seconds_left;
+    progress.copied = 1_000;
+    progress.lag = 3_000;
+    progress.copied_per_second = 40;
     AdoptionStatus {
         link: from_value(json!({"name": "old", "addresses": ["a:1"], "pattern": ".*", "cluster_id": "c"})).unwrap(),
         progress: Some(progress),

@@ -78,7 +78,8 @@ fn small_files(config: &Config, disk: &Arc<dyn Disk>, report: &mut Report) -> Re
         report.add(Severity::Corruption, Path::new(file), fault.to_string(), "sets it aside, and does without it");
         report.repair(Path::new(file), "sets it aside");
     }
-    let (file, image) = (Path::new(IDENTITY_FILE), preview(disk));
+    let file = Path::new(IDENTITY_FILE);
+    let image = preview(disk);
     if let Some(IdentityFault { error, derived, heals }) = identity::judge(config, &**disk, image.as_ref()) {
         let Some(identity) = derived else { return Err(error.into()) };
         report.add(Severity::Corruption, file, error.to_string(), if heals { "writes it again" } else { REFUSES });
@@ -100,8 +101,8 @@ fn small_files(config: &Config, disk: &Arc<dyn Disk>, report: &mut Report) -> Re
         Affiliation::Empty | Affiliation::Unformatted(_) => return Ok(false),
     };
     if is_marked || image.is_some_and(|image| image.membership().has_removed(identity.directory_id)) {
-        let (what, next_start) =
-            ("the cluster has removed this broker", "refuses to start, unless healing has removed it");
+        let what = "the cluster has removed this broker";
+        let next_start = "refuses to start, unless healing has removed it";
         report.add(Severity::Corruption, Path::new("removed.json"), what, next_start);
         report.left.push("a removed broker joins again on an empty directory".to_owned());
     }

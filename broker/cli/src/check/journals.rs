@@ -36,7 +36,8 @@ pub(super) fn open(config: &Config, data_dir: &DataDir, report: &mut Report) -> 
     set_foreign_aside(data_dir, report)?;
     let (metadata, records, found) = data_dir.open_metadata(JournalOptions::default())?;
     report.add_journal(METADATA_DIR, "metadata", &found);
-    let (image, evidence) = (replay(config, &records)?, data_dir.restored()?);
+    let image = replay(config, &records)?;
+    let evidence = data_dir.restored()?;
     let is_alone = is_alone(config, data_dir, &image)?;
     for fault in rescued {
         report.add_bad_journal(JOURNAL_DIR, &fault, if is_alone { REFUSES } else { "replays its intact batches" });
@@ -79,7 +80,8 @@ fn is_alone(config: &Config, data_dir: &DataDir, image: &Image) -> Result<bool, 
 
 /// Sets a journal aside whose intact records do not fit the directory or each other. It then counts as lost.
 fn set_unusable_aside(config: &Config, data_dir: &DataDir, report: &mut Report) -> Result<(), Failure> {
-    let (disk, identity) = (&**data_dir.disk(), data_dir.identity());
+    let disk = &**data_dir.disk();
+    let identity = data_dir.identity();
     let mut unusable = Vec::new();
     let owner = Wal::inspect(disk, Path::new(WAL_DIR)).ok().and_then(|wal| Some(wal.starts.last()?.directory));
     if let Some(owner) = owner.filter(|owner| *owner != identity.directory_id) {
@@ -88,7 +90,8 @@ fn set_unusable_aside(config: &Config, data_dir: &DataDir, report: &mut Report) 
     match replay(config, &metadata_remains(disk, identity.directory_id)?.records) {
         Ok(image) if image.cluster_id().is_empty() || image.cluster_id() == identity.cluster_id => {}
         Ok(image) => {
-            let (journal, directory) = (image.cluster_id(), &identity.cluster_id);
+            let journal = image.cluster_id();
+            let directory = &identity.cluster_id;
             let what = format!("the metadata are of cluster {journal}, the directory is of cluster {directory}");
             unusable.push((METADATA_DIR, "foreign", what));
         }

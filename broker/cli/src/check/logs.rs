@@ -36,18 +36,22 @@ pub(super) fn check(
     is_real: bool,
     report: &mut Report,
 ) -> Result<bool, Failure> {
-    let (disk, mut records, mut deleted) = (data_dir.disk(), Vec::new(), Vec::new());
-    let (logs, mut has_recovered_all) = (list_logs(&**disk)?, opened.is_alone);
+    let disk = data_dir.disk();
+    let mut records = Vec::new();
+    let mut deleted = Vec::new();
+    let logs = list_logs(&**disk)?;
+    let mut has_recovered_all = opened.is_alone;
     let in_wal: BTreeSet<_> = opened.wal.partitions().map(|(partition, _)| partition).collect();
     for &tp in logs.union(&in_wal) {
-        let (state, dir) = (opened.wal.partition(tp), partition_dir(tp));
+        let state = opened.wal.partition(tp);
+        let dir = partition_dir(tp);
         if opened.image.has_deleted(tp.topic) {
             report.add(Severity::Recovery, &dir, "its topic was deleted", "forgets and removes the partition");
             report.repair(&dir, "forgets and removes the partition");
             deleted.push(tp);
         } else if logs.contains(&tp) || (opened.image.lists(tp) && state.is_some_and(|it| it.witness_end.is_none())) {
-            let (log, mut recovering) =
-                (Checked::of(data_dir, &opened.image, tp, state, opened.is_clean), state.map(|state| state.recovering));
+            let log = Checked::of(data_dir, &opened.image, tp, state, opened.is_clean);
+            let mut recovering = state.map(|state| state.recovering);
             let is_repaired = log.check(is_real.then_some(&mut opened.wal), report)?;
             has_recovered_all &= is_repaired;
             if is_real && is_repaired {
@@ -78,7 +82,8 @@ impl<'a> Checked<'a> {
         state: Option<&HardState>,
         is_clean: bool,
     ) -> Self {
-        let (topic, me) = (image.topic_by_id(partition.topic), data_dir.identity().directory_id);
+        let topic = image.topic_by_id(partition.topic);
+        let me = data_dir.identity().directory_id;
         let is_me = |broker| image.broker(broker).is_some_and(|broker| broker.directory == me);
         let assignment = topic.and_then(|topic| topic.assignment(partition.partition));
         let mut voters = state.iter().flat_map(|state| &state.configuration).flat_map(|known| &known.voters);
@@ -98,7 +103,9 @@ impl<'a> Checked<'a> {
 
     /// Checks the log, and repairs its files if there is a `wal` to write to. Returns whether a repair can recover it.
     fn check(&self, wal: Option<&mut Wal>, report: &mut Report) -> Result<bool, Failure> {
-        let (dir, now, first) = (partition_dir(self.partition), Clock::start().now(), report.findings.len());
+        let dir = partition_dir(self.partition);
+        let now = Clock::start().now();
+        let first = report.findings.len();
         let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(self.disk)));
         match check_log(&overlay, &dir, self.partition, &self.config, &self.known, now) {
             Ok(found) => {
@@ -114,7 +121,8 @@ impl<'a> Checked<'a> {
         let is_derived = |file: &Path| file.extension().is_some_and(|kind| kind == "index" || kind == "snapshot");
         let damaged: Vec<&PathBuf> =
             found.iter().filter(|it| it.severity == Severity::Corruption).map(|it| &it.file).collect();
-        let (is_damaged, has_bad_records) = (!damaged.is_empty(), damaged.iter().any(|file| !is_derived(file)));
+        let is_damaged = !damaged.is_empty();
+        let has_bad_records = damaged.iter().any(|file| !is_derived(file));
         let derived: Vec<PathBuf> = if self.is_sole {
             found.iter().map(|it| it.file.clone()).filter(|file| is_derived(file)).collect()
         } else {
@@ -149,7 +157,8 @@ impl<'a> Checked<'a> {
 
     /// The records that must be durable before the loss is hidden by fillers.
     fn announcement(&self, plan: &LogRepair) -> Vec<Record> {
-        let (tp, own) = (self.partition, self.known.compacted);
+        let tp = self.partition;
+        let own = self.known.compacted;
         let Some(last) = plan.lost.last() else { return Vec::new() };
         // Readers and followers expect fillers only below the compared offset.
         let fillers = Record::Compacted { tp, state: CompactionState { compared: own.compared.max(last.to), ..own } };
@@ -174,7 +183,8 @@ impl<'a> Checked<'a> {
 
     fn describe(&self, plan: &LogRepair, report: &mut Report) {
         plan.files().for_each(|file| report.repair(&file, "writes it again, with its intact batches at their offsets"));
-        let (topic, number) = (topic_name(self.image, self.partition), self.partition.partition);
+        let topic = topic_name(self.image, self.partition);
+        let number = self.partition.partition;
         let why = match topic.as_str() {
             CONSUMER_OFFSETS => "are corrupt, so a group may go back to an earlier offset, or have none",
             TRANSACTION_STATE => {
@@ -206,7 +216,8 @@ fn topic_name(image: &Image, partition: TopicPartition) -> String {
 }
 
 fn loss(image: &Image, partition: TopicPartition, offsets: &Range<Offset>, why: &str) -> Loss {
-    let (topic, number) = (topic_name(image, partition), partition.partition);
+    let topic = topic_name(image, partition);
+    let number = partition.partition;
     let what = format!("{topic}-{number}: offsets {} to {} {why}", offsets.start, offsets.end - 1);
     Loss { topic: Some(topic), partition: Some(number), from: Some(offsets.start), to: Some(offsets.end), what }
 }

@@ -49,7 +49,8 @@ impl Report {
 
     /// Adds a finding about a whole file. `what` is the problem, and `next_start` is how a starting broker handles it.
     pub(super) fn add(&mut self, severity: Severity, file: &Path, what: impl Into<String>, next_start: &str) {
-        let (file, next_start) = (file.to_owned(), next_start.to_owned());
+        let file = file.to_owned();
+        let next_start = next_start.to_owned();
         self.findings.push(Finding { severity, file, position: None, offset: None, what: what.into(), next_start });
     }
 
@@ -94,7 +95,9 @@ impl Report {
             | JournalError::Foreign { path } => (path.clone(), None),
             _ => (PathBuf::from(dir), None),
         };
-        let (severity, what, next_start) = (Severity::Corruption, error.to_string(), next_start.to_owned());
+        let severity = Severity::Corruption;
+        let what = error.to_string();
+        let next_start = next_start.to_owned();
         self.findings.push(Finding { severity, file, position, offset: None, what, next_start });
     }
 
@@ -125,7 +128,8 @@ impl Report {
         for finding in &self.findings {
             let position = finding.position.map_or_else(String::new, |position| format!(", byte {position}"));
             let offset = finding.offset.map_or_else(String::new, |offset| format!(", offset {offset}"));
-            let (severity, file) = (severity(finding.severity), finding.file.display());
+            let severity = severity(finding.severity);
+            let file = finding.file.display();
             lines.push(format!("{severity}: {file}{position}{offset}: {}", finding.what));
             lines.push(format!("  next start: {}", finding.next_start));
         }

@@ -29,7 +29,8 @@ pub(super) fn recreate(
     let logs = list_logs(&**data_dir.disk())?;
     let unknown: Vec<TopicPartition> = logs.iter().copied().filter(|log| is_unknown(opened, *log)).collect();
     for log in &unknown {
-        let (dir, what) = (partition_dir(*log), "the metadata neither list nor have deleted its topic");
+        let dir = partition_dir(*log);
+        let what = "the metadata neither list nor have deleted its topic";
         report.add(Severity::Corruption, &dir, what, "keeps the log, and does not serve it");
         if opened.is_alone {
             report.repair(&dir, "creates its topic again");
@@ -52,7 +53,8 @@ pub(super) fn recreate(
     if opened.image.epoch() == 0 {
         let voted = opened.wal.partitions().find_map(|(_, state)| Some(state.voted_for?.0));
         let configured = i32::try_from(config.broker.get(NODE_ID)).map_or(BrokerId(1), BrokerId);
-        let (cluster, broker) = (identity.cluster_id.clone(), voted.unwrap_or(configured));
+        let cluster = identity.cluster_id.clone();
+        let broker = voted.unwrap_or(configured);
         traces.found_again(&mut opened.image, cluster, broker, identity.directory_id)?;
         skip_own_numbers(&mut opened.image, noted_start_number(&**data_dir.disk()));
     }

@@ -29,7 +29,8 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
     if wanted.len() > 1 {
         check_list(&status, &flags.ask::<Vec<_>>("GET", "topics", None)?, &wanted)?;
     }
-    let (mut operations, mut refusal) = (Vec::new(), None);
+    let mut operations = Vec::new();
+    let mut refusal = None;
     for one in wanted {
         let begin = |one| flags.ask::<Operation>("POST", "cluster/operations", Some(&json!(one)));
         // An older release refuses no drain, and does not know the field.
@@ -49,7 +50,8 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
         if !no_wait {
             let mut signals = Signals::listen()?;
             announce(&status, &operations);
-            let (mut display, poller) = (ProgressDisplay::new(flags.json), ProgressPoller::new(flags, &status));
+            let mut display = ProgressDisplay::new(flags.json);
+            let poller = ProgressPoller::new(flags, &status);
             let result = tokio::select! {
                 result = poller.follow(&mut operations, &mut display) => result,
                 signal = signals.wait() => Err(CliError::ended_by(signal)),

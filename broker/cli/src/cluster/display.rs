@@ -151,7 +151,8 @@ mod tests {
     use millrace_services::operation::OperationProgress;
 
     fn operation(kind: Kind, moved: u64, partitions_left: u64) -> Operation {
-        let (bytes_left, seconds_left) = (2_500_000 * partitions_left, Some(60 * partitions_left));
+        let bytes_left = 2_500_000 * partitions_left;
+        let seconds_left = Some(60 * partitions_left);
         Operation {
             number: 7,
             kind,
@@ -201,9 +202,11 @@ mod tests {
 
     #[test]
     fn plain_lines_are_rare_unless_the_obstacle_changes() {
-        let (first, second) = (operation(Kind::Rebalance, 0, 8), operation(Kind::Rebalance, 1, 7));
+        let first = operation(Kind::Rebalance, 0, 8);
+        let second = operation(Kind::Rebalance, 1, 7);
         let mut display = ProgressDisplay::new(true);
-        let (soon, later) = (Instant::ZERO.after(LINE_INTERVAL / 2), Instant::ZERO.after(LINE_INTERVAL));
+        let soon = Instant::ZERO.after(LINE_INTERVAL / 2);
+        let later = Instant::ZERO.after(LINE_INTERVAL);
         assert!(display.is_changed(Instant::ZERO, &first));
         display.printed.insert(7, (first.clone(), Instant::ZERO));
         assert!(!display.is_changed(soon, &second) && display.is_changed(soon, &waiting(second.clone())));

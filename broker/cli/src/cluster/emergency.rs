@@ -37,7 +37,8 @@ pub(super) fn config(flags: &AdminFlags, args: &ConfigArgs) -> Result<(), CliErr
     // A broker lists a throttle only while it is set.
     for key in millrace_metadata::config::broker_keys().filter(|key| key.name.ends_with(".throttled.rate")) {
         if let Err(at) = values.binary_search_by(|one| one.key.as_str().cmp(key.name)) {
-            let (key, value) = (key.name.to_owned(), key.default_text());
+            let value = key.default_text();
+            let key = key.name.to_owned();
             values.insert(at, ConfigValue { key, value, source: "default".to_owned(), read_only: false });
         }
     }

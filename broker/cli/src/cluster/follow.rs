@@ -48,12 +48,14 @@ impl<'a> ProgressPoller<'a> {
         display: &mut ProgressDisplay,
     ) -> Result<(), CliError> {
         let clock = Clock::start();
-        let (mut reported, mut was_away) = (clock.instant(), false);
+        let mut reported = clock.instant();
+        let mut was_away = false;
         while !operations.iter().all(Operation::is_settled) {
             display.show(clock.instant(), operations)?;
             tokio::time::sleep(INTERVAL).await;
             let Err(cause) = self.poll(self.flags, operations).await else {
-                (reported, was_away) = (clock.instant(), false);
+                reported = clock.instant();
+                was_away = false;
                 continue;
             };
             if !std::mem::replace(&mut was_away, true) {

@@ -74,7 +74,8 @@ fn text(status: &ClusterStatus) -> Vec<String> {
         lines.push("the cluster serves no client until a majority of its founders has joined".to_owned());
     }
     for broker in status.brokers.iter().filter(|broker| !broker.set_aside.is_empty()) {
-        let (id, partitions) = (broker.id, broker.set_aside.join(", "));
+        let id = broker.id;
+        let partitions = broker.set_aside.join(", ");
         lines.push(format!(
             "ALARM: broker {id} has set committed records of {partitions} aside; run `millrace restore list DIR` there"
         ));

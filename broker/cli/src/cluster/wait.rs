@@ -95,7 +95,8 @@ pub(super) async fn run(flags: &AdminFlags, worst: Status, stopping: Option<Stop
 
 /// Waits until `stopping` may stop, or else until the cluster is no worse than `worst`. Returns the verdict.
 pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<StopTarget>) -> Result<Value, CliError> {
-    let (clock, once) = (Clock::start(), flags.within(ATTEMPT_SECONDS));
+    let clock = Clock::start();
+    let once = flags.within(ATTEMPT_SECONDS);
     let deadline = clock.instant().after(flags.timeout());
     // Each answer is its document, the obstacles, and the warnings.
     let ask = async || match stopping {
@@ -113,7 +114,8 @@ pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<St
         }),
     };
     loop {
-        let (answer, is_late) = (ask().await, clock.instant() >= deadline);
+        let answer = ask().await;
+        let is_late = clock.instant() >= deadline;
         match answer {
             Ok((document, obstacles, warnings)) if obstacles.is_empty() => {
                 warnings.iter().for_each(|warning| complain(&lines(std::slice::from_ref(warning))));

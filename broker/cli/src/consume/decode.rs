@@ -42,7 +42,8 @@ impl Schemas {
             if self.decoder.schemas.contains_key(&name) || self.decoder.failures.contains_key(&name) {
                 continue;
             }
-            let (mut fetched, path) = (std::mem::take(&mut self.fetched), record_path(&record.topic, name.0, name.1));
+            let mut fetched = std::mem::take(&mut self.fetched);
+            let path = record_path(&record.topic, name.0, name.1);
             let found;
             (found, self.fetched) =
                 blocking(&self.registry, move |registry| (fetched.get(registry, &path), fetched)).await?;
@@ -69,7 +70,9 @@ impl Schemas {
                 Some(Ok(decoded)) if part.0 == Part::Key => shown.key = Some(decoded.json.into()),
                 Some(Ok(decoded)) => shown.value = Some(decoded.json.into()),
                 Some(Err(reason)) => {
-                    let (name, partition, offset) = (part.0.name(), record.partition, record.offset);
+                    let name = part.0.name();
+                    let partition = record.partition;
+                    let offset = record.offset;
                     crate::complain(&format!(
                         "the {name} at offset {offset} of partition {partition} is not decoded. {reason}"
                     ));

@@ -69,7 +69,8 @@ impl Format {
     /// Appends the formatted record to `out`, without escaping its bytes. The argument `null` is the text to print for
     /// a null key or value.
     pub(super) fn write(&self, record: &ConsumerRecord, null: &str, out: &mut Vec<u8>) {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         let length = |bytes: Option<&[u8]>| bytes.map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string());
         for part in &self.0 {
             match part {

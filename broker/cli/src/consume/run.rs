@@ -119,7 +119,8 @@ impl<'a> Run<'a> {
         let mut unreached = consumer.reach_leaders(&led, WARNING_DELAY).await;
         let has_waited = !unreached.is_empty();
         unreached.extend(described.iter().filter(|one| one.leader < 0).map(|one| {
-            let (topic, replicas) = (args.topic.as_str().into(), one.replicas.as_slice().into());
+            let topic = args.topic.as_str().into();
+            let replicas = one.replicas.as_slice().into();
             (partition(one), ClientError::NoLeader { topic, partition: one.partition, replicas })
         }));
         let mut run = Self {
@@ -297,7 +298,8 @@ impl<'a> Run<'a> {
             self.given = records.iter().map(|record| (record.clone(), u64::MAX)).collect();
             schemas.learn(&records).await?;
         }
-        let (begin, mut count) = (self.printer.position(), 0);
+        let begin = self.printer.position();
+        let mut count = 0;
         self.given.clear();
         for record in records {
             if self.left == 0 {

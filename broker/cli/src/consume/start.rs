@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn an_offset_outside_the_log_is_refused_or_the_nearest_taken() {
-        let (firsts, ends) = (offsets(&[0, 4]), offsets(&[5, 9]));
+        let firsts = offsets(&[0, 4]);
+        let ends = offsets(&[5, 9]);
         assert_eq!(at(7, &firsts, &ends, true).expect("in one"), offsets(&[5, 7]));
         assert_eq!(at(2, &firsts, &ends, true).expect("in one"), offsets(&[2, 4]));
         assert_eq!(at(9, &firsts, &ends, true).expect("the next record"), offsets(&[5, 9]));

@@ -17,7 +17,8 @@ use crate::lock::processes::{Descendants, is_in_foreground, reap};
 pub(super) async fn run(args: &DevArgs) -> Result<(), CliError> {
     let abandoned = abandoned(parent_id(), args.exit_with_stdin);
     tokio::pin!(abandoned);
-    let (mut signals, mut children) = (Signals::listen()?, signal(SignalKind::child())?);
+    let mut signals = Signals::listen()?;
+    let mut children = signal(SignalKind::child())?;
     let descendants = Descendants::adopt().ok();
     // The worker creates the directory, so it never exists while only one process knows it.
     let directory = std::path::absolute(std::env::temp_dir().join(format!("{PREFIX}{:016x}", random::seed())))?;
@@ -28,7 +29,8 @@ pub(super) async fn run(args: &DevArgs) -> Result<(), CliError> {
         .spawn()
         .map(|child| Pid::from_child(&child))
         .map_err(|error| CliError::new(format!("cannot start the process of the brokers: {error}")))?;
-    let (mut status, mut is_abandoned) = (None, false);
+    let mut status = None;
+    let mut is_abandoned = false;
     while reap(worker, &mut status) && status.is_none() {
         tokio::select! {
             _ = children.recv() => {}

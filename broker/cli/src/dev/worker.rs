@@ -60,9 +60,11 @@ struct Worker {
 }
 
 pub(super) async fn run(args: &DevArgs, start: StartCluster, front: u32, directory: &Path) -> Result<(), CliError> {
-    let (signals, keys) = (Signals::listen()?, signal(SignalKind::user_defined1())?);
+    let signals = Signals::listen()?;
+    let keys = signal(SignalKind::user_defined1())?;
     let group = own_group().filter(|_| setpgid(None, None).is_ok());
-    let (mut worker, descendants) = (Worker { front, group, signals, keys }, Descendants::adopt().ok());
+    let mut worker = Worker { front, group, signals, keys };
+    let descendants = Descendants::adopt().ok();
     std::fs::DirBuilder::new().mode(0o700).create(directory).map_err(|error| {
         CliError::new(format!("cannot create {}: {error}; set TMPDIR to a writable directory", directory.display()))
     })?;
@@ -80,7 +82,8 @@ pub(super) async fn run(args: &DevArgs, start: StartCluster, front: u32, directo
 
 impl Worker {
     async fn serve(&mut self, args: &DevArgs, start: StartCluster, directory: &Path) -> Result<ExitStatus, CliError> {
-        let (cluster, path) = (args.cluster.clone(), directory.to_owned());
+        let cluster = args.cluster.clone();
+        let path = directory.to_owned();
         let (report, started) = tokio::sync::oneshot::channel();
         std::thread::Builder::new().spawn(move || drop(report.send(start(&cluster, &path))))?;
         let started = tokio::select! {
@@ -128,7 +131,9 @@ impl Worker {
 
     /// Waits for the command, and passes signals on to it.
     async fn supervise(&mut self, command: Pid) -> Result<ExitStatus, CliError> {
-        let (mut children, mut status, mut is_ending) = (signal(SignalKind::child())?, None, false);
+        let mut children = signal(SignalKind::child())?;
+        let mut status = None;
+        let mut is_ending = false;
         // The time runs from the first poll.
         let grace = async { tokio::time::sleep(GRACE).await };
         tokio::pin!(grace);

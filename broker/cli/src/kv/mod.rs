@@ -45,7 +45,8 @@ pub(super) fn run(KvArgs { connect, command }: &KvArgs) -> CliResult {
 }
 
 async fn create(connect: &ConnectFlags, args: &Create) -> Result<(), CliError> {
-    let (admin, name) = (connect.admin().await?, &args.topic);
+    let admin = connect.admin().await?;
+    let name = &args.topic;
     let configs = topic::plain(&args.configs)?;
     for (key, needed) in [(CLEANUP_POLICY.name, "compact"), (CONDITIONAL_APPEND_ENABLE.name, "true")] {
         if configs.iter().any(|(given, value)| given == key && !value.to_lowercase().contains(needed)) {
@@ -81,7 +82,8 @@ fn bytes(argument: &OsStr) -> Bytes {
 }
 
 fn read_stdin() -> Result<Bytes, CliError> {
-    let (mut value, most) = (Vec::new(), KeyedBatch::MAX_DECOMPRESSED);
+    let mut value = Vec::new();
+    let most = KeyedBatch::MAX_DECOMPRESSED;
     match io::stdin().take(most as u64 + 1).read_to_end(&mut value) {
         Ok(length) if length <= most => Ok(value.into()),
         Ok(_) => Err(CliError::new(format!("standard input: a value has at most {} MiB", most >> 20))),

@@ -31,7 +31,8 @@ pub(super) async fn get(connect: &ConnectFlags, place: &StoreFlags, key: &OsStr)
 
 pub(super) async fn list(connect: &ConnectFlags, keys: &Keys) -> Result<(), CliError> {
     let page = open(connect, &keys.place).await?.list(bytes(&keys.prefix)).await?;
-    let (mut printer, lines) = (Printer::default(), page.entries.iter().map(Line::of));
+    let mut printer = Printer::default();
+    let lines = page.entries.iter().map(Line::of);
     if connect.json {
         lines.for_each(|line| printer.line(&line.text(true)));
     } else {
@@ -46,7 +47,8 @@ pub(super) async fn list(connect: &ConnectFlags, keys: &Keys) -> Result<(), CliE
 
 /// Prints in the order of revisions, so that a script can go on after the last line that it has read.
 pub(super) async fn watch(connect: &ConnectFlags, keys: &Keys, from: Option<i64>) -> Result<(), CliError> {
-    let (store, mut printer) = (open(connect, &keys.place).await?, Printer::default());
+    let store = open(connect, &keys.place).await?;
+    let mut printer = Printer::default();
     let from = match from {
         Some(from) => from,
         None => {
@@ -62,7 +64,8 @@ pub(super) async fn watch(connect: &ConnectFlags, keys: &Keys, from: Option<i64>
     loop {
         printer.flush().await?;
         let Some(change) = while_open(watch.next()).await.transpose()? else { return Ok(()) };
-        let (key, value) = (&change.key[..], change.value.as_deref());
+        let key = &change.key[..];
+        let value = change.value.as_deref();
         printer.line(&Line { key, value, revision: change.revision, token: change.token }.text(connect.json));
     }
 }

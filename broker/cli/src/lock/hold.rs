@@ -55,7 +55,9 @@ async fn supervise(args: &LockArgs, lock: &Lock, since: Duration, signals: &mut 
     let descendants = Descendants::adopt()?;
     let [children, user1, user2] =
         [SignalKind::child(), SignalKind::user_defined1(), SignalKind::user_defined2()].map(signal);
-    let (mut children, mut user1, mut user2) = (children?, user1?, user2?);
+    let mut children = children?;
+    let mut user1 = user1?;
+    let mut user2 = user2?;
     let started = Watchdog::start(&[], &args.command, Deadlines::of(since, args.ttl()), |process| {
         process
             .env("MILLRACE_LOCK_TOKEN", lock.token().to_string())
@@ -65,7 +67,8 @@ async fn supervise(args: &LockArgs, lock: &Lock, since: Duration, signals: &mut 
     });
     let (watchdog, _) =
         started.map_err(|error| CliError::new(format!("cannot start the watchdog process: {error}")))?;
-    let (mut status, mut failure) = (None::<ExitStatus>, None);
+    let mut status = None::<ExitStatus>;
+    let mut failure = None;
     let forward = async {
         while status.is_none() {
             tokio::select! {

@@ -130,9 +130,13 @@ impl Watchdog {
         }
         let orphaned = if is_job { "its worker has ended" } else { "`millrace lock` was killed" };
         let mut children = signal(SignalKind::child())?;
-        let (mut status, mut cause, mut is_ending, mut has_holder) = (None, None, false, true);
+        let mut status = None;
+        let mut cause = None;
+        let mut is_ending = false;
+        let mut has_holder = true;
         while reap(self.command, &mut status) {
-            let (now, Deadlines { terminate, kill }) = (uptime()?, self.deadlines);
+            let now = uptime()?;
+            let Deadlines { terminate, kill } = self.deadlines;
             if now >= terminate && status.is_none() {
                 cause.get_or_insert("the lease was not renewed in time");
             }

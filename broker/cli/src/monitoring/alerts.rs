@@ -32,8 +32,9 @@ fn all() -> Result<Vec<Alert>, toml::de::Error> {
 pub(super) fn rules() -> Result<String, toml::de::Error> {
     let rule = |Alert { name, expression, lasting, severity, meaning, summary, action, page }| {
         let more = page.map_or_else(String::new, |page| format!(" See docs/{page}."));
-        let (expression, summary, action) =
-            (json!(expression), json!(summary.unwrap_or(meaning)), json!(action + &more));
+        let expression = json!(expression);
+        let summary = json!(summary.unwrap_or(meaning));
+        let action = json!(action + &more);
         let lines = [
             format!("- alert: {name}"),
             format!("  expr: {expression}"),

@@ -59,7 +59,9 @@ fn board(board: &Board) -> (String, Value) {
                "query": format!("label_values({metric}{{job=\"$job\"}}, {label})"),
                "multi": true, "includeAll": true, "allValue": ".*", "current": {"text": "All", "value": "$__all"}})
     }));
-    let (mut x, mut y, mut panels) = (0, 0, Vec::new());
+    let mut x = 0;
+    let mut y = 0;
+    let mut panels = Vec::new();
     for (id, one) in (1..).zip(&board.panel) {
         let (w, h) = if one.legend.is_some() { (COLUMNS / 2, 8) } else { (COLUMNS / 4, 4) };
         panels.push(panel(one, id, &json!({"x": x, "y": y, "w": w, "h": h})));

@@ -74,7 +74,8 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
     let first = delivery.await.map_err(CliError::of_write)?;
     for (timestamp, at) in timestamps.into_iter().zip(0..).filter(|_| args.connect.json) {
         let mut written = first.clone();
-        (written.offset, written.timestamp) = (first.offset + at, timestamp.unwrap_or(first.timestamp));
+        written.offset = first.offset + at;
+        written.timestamp = timestamp.unwrap_or(first.timestamp);
         args.connect.print(&acknowledgement(&written), String::new)?;
     }
     Ok(())
@@ -82,13 +83,17 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
 
 async fn read(args: &ProduceArgs) -> Result<Vec<ProducerRecord>, CliError> {
     let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
-    let (form, mut input) = (LineFormat::new(args, encoders), Input::start()?);
-    let (mut records, mut lines, mut bytes) = (Vec::new(), 0_u64, 0);
+    let form = LineFormat::new(args, encoders);
+    let mut input = Input::start()?;
+    let mut records = Vec::new();
+    let mut lines = 0_u64;
+    let mut bytes = 0;
     while let Some(block) = input.next().await {
         let block = block.map_err(|error| CliError::new(format!("standard input: {error}")))?;
         let block = if lines == 0 { plain(block)? } else { block };
         for line in block.split_inclusive(|byte| *byte == b'\n') {
-            (lines, bytes) = (lines + 1, bytes + line.len() + RECORD_BYTES);
+            lines = lines + 1;
+            bytes = bytes + line.len() + RECORD_BYTES;
             let failed = |cause| CliError::new(format!("line {lines}: {cause}\n  No record was sent."));
             if bytes > KeyedBatch::MAX_DECOMPRESSED {
                 let most = KeyedBatch::MAX_DECOMPRESSED >> 20;

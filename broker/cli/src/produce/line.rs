@@ -58,7 +58,8 @@ impl LineFormat {
             return Ok(None);
         }
         let mut record = ProducerRecord::to(Arc::clone(&self.topic));
-        (record.partition, record.headers) = (self.partition, self.headers.clone());
+        record.partition = self.partition;
+        record.headers = self.headers.clone();
         record.timestamp = self.delay_ms.map(|delay| crate::clock::now().saturating_add(delay)).or(self.timestamp);
         if self.is_json {
             return form::read(text, record, crate::clock::now(), &self.encoders)
@@ -73,9 +74,10 @@ impl LineFormat {
         let at = text.windows(separator.len()).position(|part| part == separator).ok_or_else(|| {
             format!("no key separator {:?} in {}", String::from_utf8_lossy(separator), shortened(text))
         })?;
-        let (key, value) = (&text[..at], &text[at + separator.len()..]);
-        (record.key, record.value) =
-            (self.part(Part::Key, line.slice_ref(key))?, self.part(Part::Value, line.slice_ref(value))?);
+        let key = &text[..at];
+        let value = &text[at + separator.len()..];
+        record.key = self.part(Part::Key, line.slice_ref(key))?;
+        record.value = self.part(Part::Value, line.slice_ref(value))?;
         Ok(Some(record))
     }
 

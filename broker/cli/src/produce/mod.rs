@@ -103,7 +103,8 @@ pub(super) fn run(args: &ProduceArgs) -> CliResult {
 
 /// Refuses a delay that the topic would ignore. A user who may not read the topic's settings is only warned.
 async fn check_scheduled(args: &ProduceArgs) -> Result<(), CliError> {
-    let (admin, topic) = (args.connect.admin().await?, &args.topic);
+    let admin = args.connect.admin().await?;
+    let topic = &args.topic;
     let described = admin.describe_configs(&[Resource::Topic(topic.as_str().into())]).await;
     admin.close().await;
     let is_scheduled =

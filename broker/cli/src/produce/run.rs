@@ -74,7 +74,8 @@ impl Run {
         producer: Producer,
         creation_notice: Option<String>,
     ) -> Result<Self, CliError> {
-        let (input, output) = (std::io::stdin(), std::io::stdout());
+        let input = std::io::stdin();
+        let output = std::io::stdout();
         let size = rustix::fs::fstat(&input).ok().and_then(|stat| u64::try_from(stat.st_size).ok());
         // Show progress only if standard error is a terminal, and that terminal is used neither for typed input nor for
         // `--json` output.
@@ -205,13 +206,16 @@ impl Run {
     /// Processes `outcome`, the result of the oldest unacknowledged record, and then any following results that are
     /// ready.
     async fn take(&mut self, outcome: Result<RecordMetadata, ClientError>) {
-        let (mut outcome, mut records, mut bytes) = (Some(outcome), 0, 0);
+        let mut outcome = Some(outcome);
+        let mut records = 0;
+        let mut bytes = 0;
         while let Some(result) = outcome {
             let Some(sent) = self.unacknowledged.pop_front() else { break };
             self.unacknowledged_bytes -= sent.bytes;
             match result {
                 Ok(written) => {
-                    (records, bytes) = (records + 1, bytes + sent.bytes as u64);
+                    records = records + 1;
+                    bytes = bytes + sent.bytes as u64;
                     self.print(&written);
                 }
                 Err(error) => self.fail(sent.line, error.into()),

@@ -48,7 +48,8 @@ fn choice(text: &str) -> Result<Choice, &'static str> {
 impl Schemas {
     /// Fetches the schemas that the flags name.
     pub(super) async fn encoders(&self, connect: &ConnectFlags, topic: &str) -> Result<Encoders, CliError> {
-        let (mut encoders, registry) = (Encoders::default(), AdminFlags::of(connect));
+        let mut encoders = Encoders::default();
+        let registry = AdminFlags::of(connect);
         let flags = [(&self.key_schema, &self.key_message), (&self.value_schema, &self.value_message)];
         for (part, (chosen, message)) in Part::BOTH.into_iter().zip(flags) {
             let Some(chosen) = chosen else { continue };

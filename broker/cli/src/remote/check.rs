@@ -113,7 +113,8 @@ impl Report {
 }
 
 pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
-    let (store, mut report) = (args.store.open(&args.url)?, Report::default());
+    let store = args.store.open(&args.url)?;
+    let mut report = Report::default();
     let archive = Archive(&|request| store.call(request));
     let Contents { partitions, points, .. } = contents(archive, &mut report)?;
     if report.clusters == 0 && (args.no_probes || args.checksums) {
@@ -125,7 +126,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
             report.add("probe", probe.name.to_owned(), reason);
         }
     }
-    let (bar, read) = (bar("partitions", partitions.len()), AtomicU64::new(0));
+    let bar = bar("partitions", partitions.len());
+    let read = AtomicU64::new(0);
     let counted = |request: &Request| {
         store.call(request).inspect(|response| {
             let len = if let Response::Bytes(bytes) = response { bytes.len() as u64 } else { 0 };
@@ -138,7 +140,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let mut broken = BTreeMap::new();
     for ((partition_path, _), audit) in partitions.iter().zip(audits) {
         broken.extend(audit.broken.into_iter().map(|(name, error)| ((partition_path.clone(), name), error)));
-        (report.objects, report.bytes) = (report.objects + audit.objects, report.bytes.saturating_add(audit.bytes));
+        report.objects = report.objects + audit.objects;
+        report.bytes = report.bytes.saturating_add(audit.bytes);
         audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
     }
     drop(bar);
@@ -152,7 +155,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
             }
         }
     }
-    (report.probes, report.partitions) = (probes.len(), partitions.len());
+    report.probes = probes.len();
+    report.partitions = partitions.len();
     let printed = print(args.json, &json!(report), || report.lines());
     if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
 }
@@ -170,9 +174,12 @@ pub(super) struct Contents {
 
 /// Lists the folders, and decodes all backups and points.
 pub(super) fn contents(archive: Archive<'_>, report: &mut Report) -> Result<Contents, RestoreError> {
-    let (mut found, mut partitions) = (Contents::default(), BTreeMap::<_, BTreeSet<_>>::new());
-    let (mut folders, mut used, mut purged, mut pinned) =
-        (Vec::new(), BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut found = Contents::default();
+    let mut partitions = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut folders = Vec::new();
+    let mut used = BTreeSet::new();
+    let mut purged = BTreeSet::new();
+    let mut pinned = BTreeSet::new();
     for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
         let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/" | "restoring/" | "alive");
@@ -195,7 +202,8 @@ pub(super) fn contents(archive: Archive<'_>, report: &mut Report) -> Result<Cont
         }
         report.clusters += 1;
         for ListedObject { path, .. } in listed.into_iter().flatten().filter(|one| taken_at(&one.path).is_some()) {
-            let (is_point, errors) = (path.starts_with(&points), report.errors);
+            let is_point = path.starts_with(&points);
+            let errors = report.errors;
             report.points += usize::from(is_point);
             match read_backup(archive, &path, report)? {
                 Some(point) if is_point => {
@@ -260,7 +268,8 @@ mod tests {
 
     #[test]
     fn the_backups_are_listed_once() {
-        let (path, listings) = ("c/backups/1-2-3.json", AtomicU64::new(0));
+        let path = "c/backups/1-2-3.json";
+        let listings = AtomicU64::new(0);
         let store = |request: &Request| match request {
             Request::List { folder, .. } => {
                 listings.fetch_add(u64::from(folder == "c/backups/"), Ordering::Relaxed);

@@ -25,7 +25,8 @@ pub(crate) fn each<T: Sync, R: Send + Sync, E: Send + Sync>(
     items: &[T],
     work: impl Fn(&T) -> Result<R, E> + Sync,
 ) -> Result<Vec<R>, E> {
-    let (next, slots) = (AtomicUsize::new(0), items.iter().map(|item| (item, OnceLock::new())).collect::<Vec<_>>());
+    let next = AtomicUsize::new(0);
+    let slots = items.iter().map(|item| (item, OnceLock::new())).collect::<Vec<_>>();
     let worker = || {
         while let Some((item, slot)) = slots.get(next.fetch_add(1, Ordering::Relaxed)) {
             if slot.get_or_init(|| work(item)).is_err() {

@@ -55,7 +55,8 @@ pub(super) fn hand_over(backup: &Backup, target: &Target) -> Result<String, CliE
 
 /// Restores a share group. One with very many unfinished jobs goes through the cluster's store.
 pub(super) fn share_group(id: &str, saved: &SavedGroup, target: &Target) -> Result<(), CliError> {
-    let (mut group, mut backup) = (saved.clone(), None);
+    let mut group = saved.clone();
+    let mut backup = None;
     if saved.offsets.iter().map(|(topic, .., state)| topic.len() + state.len() + 40).sum::<usize>() > PART_BYTES {
         let path = format!("{}group-{:x}", scratch_folder(&target.cluster_id()?), millrace_server::random::seed());
         let bytes =
@@ -67,8 +68,8 @@ pub(super) fn share_group(id: &str, saved: &SavedGroup, target: &Target) -> Resu
 }
 
 fn put(target: &Target, path: &str, bytes: &[u8]) -> Result<(), CliError> {
-    let (parts, mut chunks) =
-        (u8::try_from(bytes.len().div_ceil(PART_BYTES).max(1)).unwrap_or(u8::MAX), bytes.chunks(PART_BYTES));
+    let parts = u8::try_from(bytes.len().div_ceil(PART_BYTES).max(1)).unwrap_or(u8::MAX);
+    let mut chunks = bytes.chunks(PART_BYTES);
     (0..parts).try_for_each(|part| {
         let data = STANDARD.encode(chunks.next().unwrap_or_default());
         target.take(&Step::Put { path: path.to_owned(), data, part, parts }).map(drop)

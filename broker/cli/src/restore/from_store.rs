@@ -165,8 +165,10 @@ fn in_parallel(
 
 /// Makes all checks.
 fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -> Result<Plan, CliError> {
-    let (own, given) = (target.cluster_id()?, args.point.as_ref().or(args.backup.as_ref()));
-    let (present, seed) = (target.take(&Step::Survey)?.present, millrace_server::random::seed());
+    let own = target.cluster_id()?;
+    let given = args.point.as_ref().or(args.backup.as_ref());
+    let present = target.take(&Step::Survey)?.present;
+    let seed = millrace_server::random::seed();
     let nonce = (args.take_over || !present.can_copy).then_some(seed);
     let cluster = match given.and_then(|path| path.split_once('/')) {
         Some((cluster, _)) => format!("{cluster}/"),
@@ -204,7 +206,8 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -
 
 /// Creates the topics, the groups and the rest. Returns the number of groups.
 fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_begun: bool) -> Result<usize, CliError> {
-    let (mut failures, backup) = (Failures::default(), plan.metadata().0.to_owned());
+    let mut failures = Failures::default();
+    let backup = plan.metadata().0.to_owned();
     let backup = if scope.is_whole && plan.is_copy() { copy::hand_over(plan.metadata().1, target)? } else { backup };
     plan.schema_ids_step().map(|step| target.take(&step)).transpose()?;
     if scope.is_whole {

@@ -100,8 +100,8 @@ fn list(root: PathBuf, as_json: bool) -> CliResult {
         let SetAside { partition, from, to, .. } = *file;
         let topic = image.as_ref().and_then(|image| image.topic_by_id(partition.topic));
         let topic = topic.map_or_else(|| partition.topic.to_string(), |topic| topic.name.to_string());
-        let (number, path) =
-            (partition.partition, root.join(SET_ASIDE_DIR).join(file.file_name()).display().to_string());
+        let number = partition.partition;
+        let path = root.join(SET_ASIDE_DIR).join(file.file_name()).display().to_string();
         documents.push(json!({"topic": topic, "partition": number, "from": from, "to": to, "file": path}));
         rows.push(vec![topic, number.to_string(), from.to_string(), to.to_string(), path]);
     }

@@ -32,8 +32,9 @@ pub(super) fn print(path: &Path, undecided: bool, may_overwrite: bool) -> Result
     let name = name.ok_or_else(|| {
         failed("is neither a segment nor named as the files that `millrace restore list` shows".to_owned())
     })?;
-    let (mut markers, mut has_keys, is_guarded) =
-        (Markers::new(), false, !may_overwrite && may_be_compacted(path, name));
+    let mut markers = Markers::new();
+    let mut has_keys = false;
+    let is_guarded = !may_overwrite && may_be_compacted(path, name);
     // The second pass reports a corrupt batch.
     let _corrupt = each_batch(path, |header, batch| {
         let marker = batch.get(HEADER_LEN..).filter(|_| header.is_control()).and_then(MarkerRecord::parse);
@@ -50,7 +51,8 @@ pub(super) fn print(path: &Path, undecided: bool, may_overwrite: bool) -> Result
                     keys. Print them with --accept-overwrite, and leave out the keys that were written since";
         return Err(CliError::with_code(EXIT_REFUSED, format!("{}: {text}", path.display())));
     }
-    let (mut out, mut left_out) = (BufWriter::new(std::io::stdout().lock()), 0_i64);
+    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut left_out = 0_i64;
     let printed = each_batch(path, |header, batch| match outcome(header, &mut markers) {
         _ if header.is_control() => Ok(()),
         Some(TransactionOutcome::Abort) => Ok(()),
@@ -111,7 +113,8 @@ fn outcome(header: &BatchHeader, markers: &mut Markers) -> Option<TransactionOut
 
 fn each_batch(path: &Path, mut take: impl FnMut(&BatchHeader, &Bytes) -> Result<(), String>) -> Result<(), String> {
     let text = |error: std::io::Error| error.to_string();
-    let (mut file, mut position) = (BufReader::new(File::open(path).map_err(text)?), 0);
+    let mut file = BufReader::new(File::open(path).map_err(text)?);
+    let mut position = 0;
     while !file.fill_buf().map_err(text)?.is_empty() {
         let corrupt =
             || format!("the batch at byte {position} is corrupt; `millrace repair DIR` keeps the intact ones");
@@ -169,7 +172,9 @@ mod tests {
         use TransactionOutcome::{Abort, Commit};
         let mut bytes = [0; HEADER_LEN];
         // The length, the format, and the attribute of a transaction.
-        (bytes[11], bytes[16], bytes[22]) = (49, 2, 0x10);
+        bytes[11] = 49;
+        bytes[16] = 2;
+        bytes[22] = 0x10;
         let transactional = BatchHeader::parse(&bytes).expect("a header");
         let mut markers = Markers::from([(7, VecDeque::from([(5, Abort), (9, Commit)]))]);
         let mut of = |producer_id, base_offset, attributes| {

@@ -64,7 +64,8 @@ pub(super) struct Scope {
 
 impl Report {
     pub(super) fn of(plan: &Plan, scope: Scope) -> Self {
-        let (source, chosen) = (&plan.source, plan.point.as_ref().map(|(path, _)| path));
+        let source = &plan.source;
+        let chosen = plan.point.as_ref().map(|(path, _)| path);
         let point = |path: &String| Point {
             id: millrace_backup::point_id(path),
             path: path.clone(),
@@ -188,7 +189,8 @@ impl Report {
         let later: Vec<&str> =
             backup.groups.keys().filter(|id| !plan.groups.0.contains_key(*id)).map(String::as_str).collect();
         self.note("groups that had no offsets at the point", &later);
-        (self.acls, self.quotas) = (backup.acls.len(), backup.quotas.len());
+        self.acls = backup.acls.len();
+        self.quotas = backup.quotas.len();
         self.settings = backup.settings.iter().map(|(_, values)| values.len()).sum();
         let users: Vec<&str> = backup.users.iter().map(String::as_str).collect();
         match backup.credentials {

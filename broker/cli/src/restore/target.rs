@@ -68,9 +68,11 @@ impl Target {
 
     /// Waits until the `count` partitions of `topics` have leaders, or until none has got one for `timeout`.
     pub(super) fn await_leaders(&self, topics: &[&str], count: usize, timeout: Duration) -> Result<(), CliError> {
-        let (bar, mut waited) = (bar("starting partitions", count), Duration::ZERO);
+        let bar = bar("starting partitions", count);
+        let mut waited = Duration::ZERO;
         loop {
-            let (mut led, mut waiting) = (0, None);
+            let mut led = 0;
+            let mut waiting = None;
             for (name, described) in self.runtime.block_on(self.admin.describe_topics(topics))? {
                 let partitions = match described {
                     Err(error) if !error.is_retriable() => return Err(CliError::about(&name, &error)),

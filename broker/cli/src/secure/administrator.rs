@@ -61,10 +61,8 @@ pub(super) fn name_in(root: &Path) -> Result<String, CliError> {
 }
 
 fn credential(name: &str, mechanism: ScramMechanism, password: &Secret) -> UserCredential {
-    let (salt, iterations) = (
-        millrace_server::random::bytes::<{ ScramMechanism::PAIRED_SALT_LEN }>().to_vec(),
-        ScramMechanism::MIN_ITERATIONS,
-    );
+    let salt = millrace_server::random::bytes::<{ ScramMechanism::PAIRED_SALT_LEN }>().to_vec();
+    let iterations = ScramMechanism::MIN_ITERATIONS;
     let salted = salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
     UserCredential {
         name: name.to_owned(),

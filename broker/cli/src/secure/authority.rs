@@ -99,6 +99,7 @@ fn params(name: &str, hosts: &[String], lifetime: Duration) -> Result<Certificat
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let now = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(Clock::start().now().wall);
-    (params.not_before, params.not_after) = (now - BACKDATING, now + lifetime);
+    params.not_before = now - BACKDATING;
+    params.not_after = now + lifetime;
     Ok(params)
 }

@@ -73,7 +73,8 @@ async fn answer(
         return Err(ApiError::new(StatusCode::FORBIDDEN, "FORBIDDEN_ORIGIN", message.to_owned()));
     }
     let missing = |message: String| ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message);
-    let (faults, count) = (&control.faults, control.brokers.len());
+    let faults = &control.faults;
+    let count = control.brokers.len();
     let index = |id: &str| {
         let found = (0..count).find(|at| (at + 1).to_string() == id);
         found.ok_or_else(|| missing(format!("there is no broker {id}; the ids are 1 to {count}")))
@@ -100,7 +101,9 @@ async fn answer(
             return Ok(HttpResponse::Created().json(fault::show(&added)));
         }
         ("POST", ["dev", "brokers", id, verb @ ("start" | "stop")]) => {
-            let (at, runs, control) = (index(id)?, *verb == "start", control.clone());
+            let at = index(id)?;
+            let runs = *verb == "start";
+            let control = control.clone();
             let done = web::block(move || control.brokers[at](runs).map_err(|error| chain(&error))).await;
             done.unwrap_or_else(|error| Err(error.to_string()))
                 .map_err(|message| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE", message))?;

@@ -115,7 +115,8 @@ pub(super) async fn receive(
     need: RouteAccess,
     writes_records: bool,
 ) -> Result<Option<impl Sized + use<>>, ApiError> {
-    let (limit, mut reserved) = (limit_of(request.match_info().as_str(), need), None);
+    let limit = limit_of(request.match_info().as_str(), need);
+    let mut reserved = None;
     if ![CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| request.headers().contains_key(name)) {
         // The library makes the rest of the connection the payload of an upgrade, which no route takes.
         request.set_payload(Payload::None);

@@ -157,12 +157,14 @@ impl<'a> Permit<'a> {
                 return Ok(request.into_response(refusal.error_response()));
             }
         }
-        let (caller, routed) = (self.caller, Rc::new(OnceCell::<HttpRequest>::new()));
+        let caller = self.caller;
+        let routed = Rc::new(OnceCell::<HttpRequest>::new());
         if self.writes_records || is_read(request.request()) {
             request.extensions_mut().insert(Routed(Rc::downgrade(&routed)));
         }
         // The first step after a check is always made, so constant changes of the metadata starve no handler.
-        let (mut handler, mut is_fresh) = (pin!(next.call(request)), true);
+        let mut handler = pin!(next.call(request));
+        let mut is_fresh = true;
         loop {
             let step = poll_fn(|context| {
                 if !std::mem::take(&mut is_fresh) && routed.get().is_some() && self.is_stale(VALID) {

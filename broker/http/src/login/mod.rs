@@ -53,7 +53,8 @@ pub(super) async fn identify(
         if is_new && !principal.is_anonymous() {
             // Without the path, all requests of a client are repeats of one event.
             let mut user = caller.user.clone();
-            (user.requester.principal, user.request) = (principal.clone(), String::new());
+            user.requester.principal = principal.clone();
+            user.request = String::new();
             user.audit(Decision::LoggedIn { mechanism });
         }
     };

@@ -37,7 +37,8 @@ pub(crate) async fn check_password(caller: &Caller, user: &str, password: Secret
     if settings(caller).mechanisms.iter().all(|mechanism| *mechanism == SaslMechanism::OAuthBearer) {
         return Err(refuse(caller, Some(user), "no mechanism with passwords is enabled").await);
     }
-    let (clock, image) = (caller.state.shared.clock, caller.node.directory.image());
+    let clock = caller.state.shared.clock;
+    let image = caller.node.directory.image();
     if !login::is_ready(&image) {
         return Err(ApiError::login_undecided(login::why_not_ready(&image)));
     }
@@ -58,7 +59,8 @@ async fn check_token(caller: &Caller, token: Secret) -> Result<Principal, ApiErr
     let Some(verifier) = caller.node.tokens.clone().filter(|_| is_enabled) else {
         return Err(refuse(caller, None, "OAUTHBEARER is not enabled").await);
     };
-    let (rules, clock) = (settings.tokens.clone(), caller.state.shared.clock);
+    let rules = settings.tokens.clone();
+    let clock = caller.state.shared.clock;
     let check = move || login::user_of_token(verifier, ADMIN_LISTENER_NAME, rules, clock.now().wall, &token);
     match on_worker(caller, check).await? {
         Ok(principal) => Ok(principal),

@@ -118,7 +118,8 @@ impl Declared {
     pub(super) fn of(operation: &Operation, path: String) -> Self {
         let mut declared = Self { path, takes_body: operation.request_body.is_some(), ..Self::default() };
         for parameter in operation.parameters.iter().flatten() {
-            let (name, described) = (parameter.name.clone(), json!(parameter));
+            let name = parameter.name.clone();
+            let described = json!(parameter);
             match described["in"].as_str() {
                 Some("query") => declared.query.push((name, Kind::of(&described["schema"]))),
                 Some("header") => declared.headers.push(name),
@@ -134,7 +135,9 @@ impl Declared {
         if is_change {
             self.check_headers(request)?;
         }
-        let (mut seen, mut spelled, mut ignored) = (vec![None::<&str>; self.query.len()], Vec::new(), Vec::new());
+        let mut seen = vec![None::<&str>; self.query.len()];
+        let mut spelled = Vec::new();
+        let mut ignored = Vec::new();
         for (encoded, value) in query::pairs(request.query_string()) {
             let name = decoded(encoded).unwrap_or_else(|_| encoded.to_owned());
             let Some(at) = self.query.iter().position(|(known, _)| *known == name) else {
@@ -146,7 +149,8 @@ impl Declared {
                 }
                 continue;
             };
-            let (kind, earlier) = (self.query[at].1, seen[at].replace(value));
+            let kind = self.query[at].1;
+            let earlier = seen[at].replace(value);
             // Registry clients print an unset flag in their language's way, and may add a flag that is there already.
             if self.is_registry() && (earlier == Some(value) || ["", "None", "null", "undefined"].contains(&value)) {
                 continue;

@@ -85,7 +85,8 @@ async fn check(request: &mut ServiceRequest) -> Result<Vec<String>, ApiError> {
     let Some(declared) = all.find(request.method().as_str(), request.match_info().as_str()) else {
         return Ok(Vec::new());
     };
-    let (Admitted { query, ignored }, takes_body) = (declared.check(request.request())?, declared.takes_body);
+    let Admitted { query, ignored } = declared.check(request.request())?;
+    let takes_body = declared.takes_body;
     if query != request.query_string() {
         let target = format!("{}?{query}", request.path());
         request.head_mut().uri = target.parse().map_err(|error| ApiError::bad(&error))?;

@@ -89,7 +89,8 @@ fn version(asked: &RegistryRequest) -> Result<Query, Refusal> {
 }
 
 fn delete(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
-    let (subject, version) = (asked.subject()?, asked.optional_version()?);
+    let subject = asked.subject()?;
+    let version = asked.optional_version()?;
     Ok(RequiredAccess::Change(Change::Delete { subject, version, is_permanent: asked.flag("permanent") }))
 }
 
@@ -102,7 +103,8 @@ fn level(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
 }
 
 fn set_level(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
-    let (scope, settings) = (asked.scope()?, asked.settings()?);
+    let scope = asked.scope()?;
+    let settings = asked.settings()?;
     Ok(RequiredAccess::Change(
         match settings.get("compatibilityLevel").and_then(Value::as_str).filter(|_| settings.len() == 1) {
             Some(level) => Change::Level(scope, Some(Level::parse(level)?)),
@@ -156,7 +158,8 @@ async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payloa
 async fn respond(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
     registry::admit(&caller)?;
     let asked = RegistryRequest::read(&request, payload).await?;
-    let (wanted, options) = (read(&asked)?, asked.options());
+    let wanted = read(&asked)?;
+    let options = asked.options();
     // The core cuts a list of schemas itself, since the whole one could be large.
     let window =
         if matches!(wanted, RequiredAccess::Query(Query::Schemas(_))) { (0, usize::MAX) } else { asked.window()? };

@@ -43,7 +43,8 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 200, body = [Quotas]), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/quotas")]
 async fn list(caller: Caller) -> Json<Vec<Quotas>> {
-    let (image, requester) = (caller.node.directory.image(), &caller.requester);
+    let image = caller.node.directory.image();
+    let requester = &caller.requester;
     let sees_all = caller.may(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER);
     let is_own = |entity: &QuotaEntity| match (&entity.user, &entity.client_id, &entity.ip) {
         (Some(EntityName::Named(user)), ..) => user == requester.principal.name(),

@@ -62,7 +62,9 @@ pub(super) async fn run(
         if let Some(shared) = &options.shared {
             connection.charge(shared.node.pools.get(Kind::HttpConnections));
         }
-        let (options_of_task, answer, own) = (Rc::clone(&options), Rc::clone(&answer), Rc::clone(&connection));
+        let options_of_task = Rc::clone(&options);
+        let answer = Rc::clone(&answer);
+        let own = Rc::clone(&connection);
         let task = tasks.spawn_local(async move {
             if let Some(stream) = handshake::open(socket, &own, &options_of_task).await {
                 answer(ConnectionStream::new(stream, own, options_of_task.is_exposed)).await;

@@ -155,14 +155,16 @@ mod tests {
     #[actix_web::test]
     async fn an_idle_connection_is_closed_after_twelve_seconds() {
         tokio::time::pause();
-        let ((_stop, stopping), (mut client, server)) = (watch::channel(false), tokio::io::duplex(1_024));
+        let (_stop, stopping) = watch::channel(false);
+        let (mut client, server) = tokio::io::duplex(1_024);
         let answer = answerer(Box::new(|_| {}), stopping).await.unwrap();
         actix_rt::spawn(answer(ConnectionStream::new(
             Box::new(server),
             Rc::new(Connection::new([127, 0, 0, 1].into())),
             false,
         )));
-        let (began, mut response) = (tokio::time::Instant::now(), String::new());
+        let began = tokio::time::Instant::now();
+        let mut response = String::new();
         client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
         tokio::time::timeout(Duration::from_secs(60), client.read_to_string(&mut response)).await.unwrap().unwrap();
         assert!(response.starts_with("HTTP/1.1 404"), "{response}");

@@ -58,7 +58,8 @@ impl Encoder {
 
     /// Encodes a JSON value.
     pub fn encode(&self, json: &[u8]) -> Result<Vec<u8>, SchemaError> {
-        let (datum, mut bytes) = (Datum::parse(json)?, self.prefix.clone());
+        let datum = Datum::parse(json)?;
+        let mut bytes = self.prefix.clone();
         match &self.writer {
             Writer::Avro(model) => avro::encode(model, &datum, self.is_avro_json, &mut bytes)?,
             Writer::Protobuf(file, message) => protobuf::encode(file, *message, &datum, &mut bytes)?,

@@ -15,7 +15,9 @@ pub(super) fn parse(text: &str) -> Result<Value, SchemaError> {
 /// Removes the comments that Avro for Java accepts in a schema. Most other libraries refuse them.
 #[must_use]
 pub fn without_comments(text: &str) -> String {
-    let (mut rest, mut clean, mut in_string) = (text, String::new(), false);
+    let mut rest = text;
+    let mut clean = String::new();
+    let mut in_string = false;
     while let Some(first) = rest.chars().next() {
         let comment = match rest.get(..2).filter(|_| !in_string) {
             Some("//") => Some(rest.find(['\r', '\n']).unwrap_or(rest.len())),
@@ -27,7 +29,8 @@ pub fn without_comments(text: &str) -> String {
             rest.split_at(comment.unwrap_or_else(|| rest.chars().take(letters).map(char::len_utf8).sum()));
         // Lines keep their numbers.
         clean.extend(part.chars().filter(|letter| comment.is_none() || *letter == '\n'));
-        (rest, in_string) = (after, in_string ^ (first == '"'));
+        rest = after;
+        in_string = in_string ^ (first == '"');
     }
     clean
 }
@@ -67,7 +70,8 @@ pub(super) fn check_depth(text: &[u8], opening: &[u8], closing: &[u8], limit: Li
 }
 
 fn outside_strings(text: &[u8]) -> impl Iterator<Item = &u8> {
-    let (mut in_string, mut escaped) = (false, false);
+    let mut in_string = false;
+    let mut escaped = false;
     text.iter().filter(move |byte| {
         in_string ^= **byte == b'"' && !escaped;
         escaped = in_string && **byte == b'\\' && !escaped;

@@ -84,7 +84,8 @@ impl SchemaCache {
         references: Vec<(String, T)>,
         walk: &mut Walk,
     ) -> Result<(u64, Vec<Source>), T::Error> {
-        let (mut hasher, mut sources) = (DefaultHasher::new(), Vec::new());
+        let mut hasher = DefaultHasher::new();
+        let mut sources = Vec::new();
         for (name, stored) in references {
             if format == Format::Protobuf && protobuf::is_well_known(&name) {
                 continue;

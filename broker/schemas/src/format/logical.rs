@@ -16,19 +16,21 @@ const DAYS_BEFORE_1970: i128 = 719_468;
 
 /// Converts days since 1970. A year outside of 0 to 9999 has a sign, as in ISO 8601.
 pub(super) fn date(days: i128) -> String {
-    let (era, day) =
-        ((days + DAYS_BEFORE_1970).div_euclid(DAYS_PER_ERA), (days + DAYS_BEFORE_1970).rem_euclid(DAYS_PER_ERA));
+    let era = (days + DAYS_BEFORE_1970).div_euclid(DAYS_PER_ERA);
+    let day = (days + DAYS_BEFORE_1970).rem_euclid(DAYS_PER_ERA);
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
-    let (year, day) = (era * 400 + year + i128::from(month >= 10), day - (153 * month + 2) / 5 + 1);
+    let year = era * 400 + year + i128::from(month >= 10);
+    let day = day - (153 * month + 2) / 5 + 1;
     let year = if (0..=9999).contains(&year) { format!("{year:04}") } else { format!("{year:+07}") };
     format!("{year}-{:02}-{day:02}", (month + 2) % 12 + 1)
 }
 
 /// Converts the nanoseconds since midnight.
 pub(super) fn time_of_day(nanos: i128) -> String {
-    let (seconds, fraction) = (nanos / NANOS_PER_SECOND, format!(".{:09}", nanos % NANOS_PER_SECOND));
+    let seconds = nanos / NANOS_PER_SECOND;
+    let fraction = format!(".{:09}", nanos % NANOS_PER_SECOND);
     let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
     format!("{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
@@ -45,9 +47,12 @@ fn digits(text: &str, most: usize) -> Option<i128> {
 /// Reads `YYYY-MM-DD` as days since 1970.
 pub(super) fn read_date(text: &str) -> Option<i128> {
     let mut parts = text.rsplitn(3, '-');
-    let (day, month, year) = (digits(parts.next()?, 2)?, digits(parts.next()?, 2)?, parts.next()?);
+    let day = digits(parts.next()?, 2)?;
+    let month = digits(parts.next()?, 2)?;
+    let year = parts.next()?;
     let year = i128::from(year.parse::<i64>().ok().filter(|_| year.len() >= 4)?) - i128::from(month <= 2);
-    let (era, year) = (year.div_euclid(400), year.rem_euclid(400));
+    let era = year.div_euclid(400);
+    let year = year.rem_euclid(400);
     let in_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
     let days = era * DAYS_PER_ERA + 365 * year + year / 4 - year / 100 + in_year - DAYS_BEFORE_1970;
     date(days).ends_with(&format!("-{month:02}-{day:02}")).then_some(days)
@@ -57,7 +62,8 @@ pub(super) fn read_date(text: &str) -> Option<i128> {
 pub(super) fn read_time(text: &str) -> Option<i128> {
     let (clock, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let mut parts = clock.splitn(3, ':').map(|part| digits(part, 2));
-    let (hour, minute) = (parts.next()??, parts.next()??);
+    let hour = parts.next()??;
+    let minute = parts.next()??;
     let second = parts.next().unwrap_or_else(|| (clock == text).then_some(0))?;
     let nanos = digits(fraction, 9)? * 10_i128.pow(9 - fraction.len() as u32);
     (hour < 24 && minute < 60 && second < 60).then_some(((hour * 60 + minute) * 60 + second) * NANOS_PER_SECOND + nanos)
@@ -84,7 +90,8 @@ pub(super) fn read_date_time(text: &str, is_zoned: bool) -> Option<i128> {
 fn multiply_add(number: &mut Vec<u64>, base: u64, factor: u64, mut carry: u64) {
     for digit in number.iter_mut() {
         carry += *digit * factor;
-        (*digit, carry) = (carry % base, carry / base);
+        *digit = carry % base;
+        carry = carry / base;
     }
     while carry > 0 {
         number.push(carry % base);
@@ -103,7 +110,8 @@ pub(super) fn decimal(unscaled: &[u8], scale: i64) -> Result<String, SchemaError
         multiply_add(&mut limbs, 1_000_000_000, factor, addend.into());
     }
     let padded: String = limbs.iter().rev().map(|limb| format!("{limb:09}")).collect();
-    let (digits, sign) = (padded.trim_start_matches('0'), if negative { "-" } else { "" });
+    let digits = padded.trim_start_matches('0');
+    let sign = if negative { "-" } else { "" };
     Ok(match usize::try_from(scale) {
         Ok(0) => format!("{sign}{digits:0>1}"),
         Ok(scale @ ..=MAX_PLAIN_SCALE) => {
@@ -134,7 +142,8 @@ pub(super) fn read_decimal(text: &str, scale: Option<i64>, most: i64) -> Result<
         return Err(malformed());
     }
     let own = fraction.len() as i64 - i64::from(exponent.parse::<i32>().map_err(|_| malformed())?);
-    let (scale, all) = (scale.unwrap_or(own), all.trim_start_matches('0'));
+    let scale = scale.unwrap_or(own);
+    let all = all.trim_start_matches('0');
     let length = if all.is_empty() { 0 } else { (all.len() as i64).saturating_add(scale.saturating_sub(own)) };
     let precision = usize::try_from(length).unwrap_or(0);
     if precision < all.trim_end_matches('0').len() {
@@ -147,7 +156,8 @@ pub(super) fn read_decimal(text: &str, scale: Option<i64>, most: i64) -> Result<
         )));
     }
     DECIMAL_DIGITS.check(precision)?;
-    let (digits, mut bytes) = (all.bytes().chain(std::iter::repeat(b'0')).take(precision).collect::<Vec<_>>(), vec![0]);
+    let digits = all.bytes().chain(std::iter::repeat(b'0')).take(precision).collect::<Vec<_>>();
+    let mut bytes = vec![0];
     for chunk in digits.chunks(16) {
         let number = chunk.iter().fold(0, |number, digit| 10 * number + u64::from(digit - b'0'));
         multiply_add(&mut bytes, 256, 10_u64.pow(chunk.len() as u32), number);

@@ -57,7 +57,8 @@ impl<'a> Asking<'a> {
     /// Whether the user may read a subject that has one of `keys`, or whose schemas reference one. Records cannot be
     /// read without the references of their schema.
     pub(super) fn may_read_any(&self, keys: impl IntoIterator<Item = &'a SchemaKey>) -> bool {
-        let (mut open, mut seen) = (Vec::from_iter(keys), BTreeSet::new());
+        let mut open = Vec::from_iter(keys);
+        let mut seen = BTreeSet::new();
         while let Some(key) = open.pop() {
             if !seen.insert(key) {
                 continue;
@@ -129,7 +130,8 @@ impl<'a> Asking<'a> {
         }
         draft.metadata.iter().try_for_each(contract::check_metadata)?;
         draft.rule_set.iter().try_for_each(contract::check_rules)?;
-        let (metadata, rule_set) = (draft.metadata.clone(), draft.rule_set.clone());
+        let metadata = draft.metadata.clone();
+        let rule_set = draft.rule_set.clone();
         let format = format_of(draft.schema_type.as_deref())?;
         let Some(text) = draft.schema.as_ref().filter(|text| !text.trim().is_empty()) else {
             // Such a request changes only the metadata or the rules.
@@ -158,7 +160,8 @@ impl<'a> Asking<'a> {
 
     /// Replaces the version -1 by the latest one, so that an id keeps its meaning.
     fn pin(&self, reference: &Reference, context: &str) -> Result<Reference, RegistryError> {
-        let (plain, (target, _)) = (names::subject(&reference.subject)?, reference.version_key(context));
+        let plain = names::subject(&reference.subject)?;
+        let (target, _) = reference.version_key(context);
         let latest = || self.catalog.versions(&target, DeletedFilter::Without).pop().map_or(-1, |(number, _)| number);
         let version = if reference.version == -1 { latest() } else { reference.version };
         let subject = if context.is_empty() { plain } else { reference.subject.clone() };

@@ -115,7 +115,8 @@ impl Catalog {
         let key: Key = serde_json::from_slice(spelling).ok()?;
         match &key {
             Key::Schema { subject, version } => {
-                let (version_key, value) = ((subject.clone(), *version), decode::<SchemaValue>(value)?);
+                let version_key = (subject.clone(), *version);
+                let value = decode::<SchemaValue>(value)?;
                 match value {
                     Some(value) => self.put_version(version_key, value),
                     None => self.remove_version(&version_key),
@@ -191,10 +192,12 @@ impl Catalog {
             for reference in &definition.references {
                 self.referrers.entry(reference.version_key(&key.context)).or_default().insert(key.clone());
             }
-            let (guid, states_guid) =
-                (stated.get().unwrap_or_else(|| contract::guid(&definition)), stated.get().is_some());
-            let (arrival, (identity, described)) = (self.next_arrival, Default::default());
-            (self.bytes, self.next_arrival) = (self.bytes + definition.size(), arrival + 1);
+            let guid = stated.get().unwrap_or_else(|| contract::guid(&definition));
+            let states_guid = stated.get().is_some();
+            let arrival = self.next_arrival;
+            let (identity, described) = Default::default();
+            self.bytes = self.bytes + definition.size();
+            self.next_arrival = arrival + 1;
             let stored = Arc::new(StoredSchema { key, definition, arrival, guid, states_guid, identity, described });
             self.guids.insert((guid, arrival));
             self.arrivals.insert(arrival, Arc::clone(&stored));
@@ -233,7 +236,8 @@ impl Catalog {
     fn retire(&mut self, key: &SchemaKey, digest: u64) {
         if self.retired.insert(key.clone(), digest).is_none() {
             let size = RETIRED_BYTES + key.context.len();
-            (self.bytes, self.retired_bytes) = (self.bytes + size, self.retired_bytes + size);
+            self.bytes = self.bytes + size;
+            self.retired_bytes = self.retired_bytes + size;
         }
     }
 
@@ -242,7 +246,8 @@ impl Catalog {
         if self.retired_bytes <= most {
             return;
         }
-        let (mut dropped, mut left) = (Vec::new(), self.retired_bytes);
+        let mut dropped = Vec::new();
+        let mut left = self.retired_bytes;
         for key in self.retired.keys().take(self.retired.len() - 1).filter(|key| !self.unrecorded.contains(*key)) {
             left -= RETIRED_BYTES + key.context.len();
             dropped.push(key.clone());
@@ -259,11 +264,13 @@ impl Catalog {
     }
 
     fn drop_digest(&mut self, key: &SchemaKey) {
-        let (size, (word, bit)) = (RETIRED_BYTES + key.context.len(), blocked_bit(key));
+        let size = RETIRED_BYTES + key.context.len();
+        let (word, bit) = blocked_bit(key);
         self.blocked.resize(BLOCKED_WORDS, 0);
         self.blocked[word] |= bit;
         if self.retired.remove(key).is_some() {
-            (self.bytes, self.retired_bytes) = (self.bytes - size, self.retired_bytes - size);
+            self.bytes = self.bytes - size;
+            self.retired_bytes = self.retired_bytes - size;
         }
     }
 
@@ -321,7 +328,8 @@ impl Catalog {
 
     /// The highest id that has ever named a schema in any context; 0 for none.
     pub(super) fn highest_id(&self) -> Id {
-        let (present, retired) = (self.schemas.keys().next_back(), self.retired.keys().next_back());
+        let present = self.schemas.keys().next_back();
+        let retired = self.retired.keys().next_back();
         present.max(retired).map_or(0, |key| key.id.max(0))
     }
 

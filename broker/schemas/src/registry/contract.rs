@@ -137,7 +137,8 @@ pub(super) fn inherit(new: &mut Definition, latest: Option<&Definition>, setting
         (&mut new.rule_set, latest.and_then(|old| old.rule_set.as_ref()), "RuleSet"),
     ];
     for (own, inherited, name) in parts {
-        let (below, above) = (settings.get(&format!("default{name}")), settings.get(&format!("override{name}")));
+        let below = settings.get(&format!("default{name}"));
+        let above = settings.get(&format!("override{name}"));
         let merged = merge(merge(below.cloned(), own.as_ref().or(inherited)), above);
         *own = merged.filter(|part| tidy(part, "\0").is_some());
     }

@@ -44,8 +44,8 @@ fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: boo
 }
 
 fn whole_subject(catalog: &Catalog, subject: &str, is_permanent: bool) -> PlannedDeletion {
-    let (all, live) =
-        (catalog.subject(subject, DeletedFilter::With)?, catalog.versions(subject, DeletedFilter::Without));
+    let all = catalog.subject(subject, DeletedFilter::With)?;
+    let live = catalog.versions(subject, DeletedFilter::Without);
     let name = format!("Subject '{subject}'");
     if live.is_empty() && !is_permanent {
         return Code::SubjectSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));

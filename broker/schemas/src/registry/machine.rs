@@ -125,7 +125,8 @@ impl Registry {
         target.position = *next;
         if let Some(mut loaded) = self.loading.take_if(|_| next.offset >= *end) {
             Arc::make_mut(&mut loaded.catalog).inherit_ids(&self.current.catalog);
-            (self.current, self.parsed) = (Replayed { last_values: None, ..loaded }, Arc::default());
+            self.current = Replayed { last_values: None, ..loaded };
+            self.parsed = Arc::default();
         }
         Ok(skipped)
     }
@@ -139,7 +140,8 @@ impl Registry {
     /// Returns the present state.
     #[must_use]
     pub fn view(&self) -> View {
-        let (Replayed { catalog, position, .. }, parsed) = (&self.current, Some(Arc::clone(&self.parsed)));
+        let Replayed { catalog, position, .. } = &self.current;
+        let parsed = Some(Arc::clone(&self.parsed));
         View { catalog: Arc::clone(catalog), position: *position, parsed, max_bytes: self.max_bytes }
     }
 }

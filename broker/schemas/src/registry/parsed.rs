@@ -110,7 +110,8 @@ impl ParserState {
             let cost = if stored.identity.get().is_some() { 1 } else { 1024 + stored.definition.schema.len() };
             let print = self.identity(catalog, stored).map(|identity| (identity.normal, stored.arrival));
             self.index.extend(print);
-            (self.indexed, bytes) = (stored.arrival + 1, bytes.saturating_sub(cost));
+            self.indexed = stored.arrival + 1;
+            bytes = bytes.saturating_sub(cost);
         }
     }
 

@@ -146,7 +146,8 @@ fn schema(cx: &Asking<'_>, stored: &StoredSchema, options: ResponseOptions) -> A
                 let cause = "has flaws, and its descriptor would lack its confluent.*_meta options";
                 return Code::InvalidSchema.refuse(format!("Schema {} {cause}. Its text is available.", stored.key.id));
             };
-            (answer["schema"], *described()) = (descriptor.into(), Arc::downgrade(&schema));
+            answer["schema"] = descriptor.into();
+            *described() = Arc::downgrade(&schema);
         }
         (TextFormat::Resolved, Ok(Format::Avro)) if !stored.definition.references.is_empty() => {
             answer["schema"] = cx.parser()?.get(cx.catalog, stored)?.inlined()?.into();
@@ -158,7 +159,9 @@ fn schema(cx: &Asking<'_>, stored: &StoredSchema, options: ResponseOptions) -> A
 
 fn placed(mut schema: Value, version_key: VersionKey, stored: &StoredSchema) -> Value {
     let (subject, version) = version_key;
-    (schema["subject"], schema["version"], schema["id"]) = (subject.into(), version.into(), stored.key.id.into());
+    schema["subject"] = subject.into();
+    schema["version"] = version.into();
+    schema["id"] = stored.key.id.into();
     schema
 }
 

@@ -172,7 +172,8 @@ pub(super) fn find<'a>(cx: &Asking<'a>, wanted: &SchemaSelector) -> Result<&'a S
             all.retain(|stored| has_subject(stored) || stored.key.context == split(&subject).0);
         }
         SchemaSelector::InRecord(_, topic, part) => {
-            let (own, prefix) = (cx.unalias(&part.subject(topic)), format!("{topic}-"));
+            let own = cx.unalias(&part.subject(topic));
+            let prefix = format!("{topic}-");
             prefer(&|stored| is_in(cx, stored, |name| name == own));
             prefer(&|stored| {
                 is_in(cx, stored, |name| name.strip_prefix(&prefix).is_some_and(|record| !record.contains('-')))

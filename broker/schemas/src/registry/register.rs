@@ -28,8 +28,8 @@ const VERSIONS_MAX: usize = 1_000;
 pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec<Record>, Value), RegistryError> {
     let is_import = cx.catalog.mode(Some(subject)) == Mode::Import;
     let stated = || contract::stated_version(draft.metadata.as_ref());
-    let (wanted_id, wanted_version) =
-        (draft.id.filter(|id| *id > 0), draft.version.filter(|it| *it > 0).or_else(stated));
+    let wanted_id = draft.id.filter(|id| *id > 0);
+    let wanted_version = draft.version.filter(|it| *it > 0).or_else(stated);
     let mut sought = SchemaLookup::new(cx, subject, draft)?;
     if let Some((number, stored)) = find_registered(cx, subject, &mut sought, is_import)?
         && wanted_id.is_none_or(|id| id == stored.key.id)
@@ -64,9 +64,10 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
             (id.map_or_else(last, Ok)?, next)
         }
     };
-    let (known, subject) = (cx.catalog.schema(subject, id).ok(), subject.to_owned());
-    let (key, answer) =
-        (Key::Schema { subject: subject.clone(), version }, answer(draft, &sought.definition, known, id, version)?);
+    let known = cx.catalog.schema(subject, id).ok();
+    let subject = subject.to_owned();
+    let key = Key::Schema { subject: subject.clone(), version };
+    let answer = answer(draft, &sought.definition, known, id, version)?;
     // All records of an id have the same text, so compaction cannot change it.
     let value = match known {
         Some(stored) => stored.value((subject, version), false),
@@ -118,7 +119,8 @@ fn answer(
     read::require_readable(stored, id)?;
     let whole = Definition { metadata: stored.metadata.clone(), rule_set: stored.rule_set.clone(), ..own.clone() };
     let mut answer = if whole.metadata.is_some() || whole.rule_set.is_some() { json!(whole) } else { json!({}) };
-    (answer["id"], answer["version"]) = (id.into(), version.into());
+    answer["id"] = id.into();
+    answer["version"] = version.into();
     if draft.wants_guid {
         let guid: Uuid = known.map_or_else(|| contract::guid(own), |stored| stored.guid);
         answer["guid"] = json!(guid);

@@ -70,7 +70,8 @@ impl<'a> SchemaLookup<'a> {
     /// Returns how far the parsed schema is from being `stored`, if it counts as the same. `names` are its own.
     fn distance(&self, stored: &StoredSchema, names: &[&str]) -> Result<Option<u8>, RegistryError> {
         let Some(Drafted { identity: own, .. }) = &self.parsed else { return Ok(None) };
-        let (text, has_references) = (&stored.definition.schema, self.has_references_of(stored));
+        let text = &stored.definition.schema;
+        let has_references = self.has_references_of(stored);
         // A generated class has its references inside.
         let is_avro = self.definition.format() == Ok(Format::Avro);
         let is_inlined = is_avro && self.definition.references.is_empty();
@@ -109,7 +110,8 @@ impl<'a> SchemaLookup<'a> {
             return Ok(None);
         }
         self.parsed()?;
-        let (names, mut close) = (self.names(), Vec::new());
+        let names = self.names();
+        let mut close = Vec::new();
         for one in all {
             close.extend(self.distance(one.1, &names)?.map(|distance| (distance, one)));
         }
@@ -138,9 +140,11 @@ impl<'a> SchemaLookup<'a> {
 
     /// Searches all subjects of the context for a schema whose id a new version may share.
     pub(super) fn find_schema(&mut self) -> Result<Option<&'a StoredSchema>, RegistryError> {
-        let (catalog, normal) = (self.cx.catalog, self.parsed()?.identity.normal);
+        let catalog = self.cx.catalog;
+        let normal = self.parsed()?.identity.normal;
         self.cx.parser()?.extend_index(catalog, INDEXED_BYTES);
-        let (mut candidates, names) = (self.cx.parser()?.candidates(catalog, normal), self.names());
+        let mut candidates = self.cx.parser()?.candidates(catalog, normal);
+        let names = self.names();
         candidates.sort_by_key(|stored| (stored.definition.schema != self.definition.schema, stored.key.id));
         for stored in candidates {
             if self.may_share(stored, &names)? {

@@ -123,7 +123,8 @@ pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) ->
 }
 
 pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> PlannedSettings {
-    let (key, before) = (Key::Mode { subject: subject.map(str::to_owned) }, cx.catalog.mode(subject));
+    let key = Key::Mode { subject: subject.map(str::to_owned) };
+    let before = cx.catalog.mode(subject);
     let Some(mode) = mode else {
         require_own_mode(cx, subject)?;
         return Ok((cx.catalog.tombstones(&key), json!({"mode": before})));

@@ -20,7 +20,8 @@ pub(super) fn of_settings(cx: &Asking<'_>) -> Vec<String> {
 
 /// Checks some schemas, from the arrival `from` on. Returns their faults, and the place at which to go on.
 pub(super) fn of_schemas(cx: &Asking<'_>, from: u64) -> Result<(Vec<String>, Option<u64>), RegistryError> {
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for stored in cx.catalog.arrivals.range(from..).map(|(_, stored)| stored) {
         if bytes > SLICE_BYTES {
             return Ok((found, Some(stored.arrival)));

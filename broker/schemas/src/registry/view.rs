@@ -171,7 +171,8 @@ impl View {
     /// # Errors
     /// The refusal for the client.
     pub fn plan(&self, change: &Change, access: Access<'_>) -> Result<Plan, RegistryError> {
-        let (cx, (operation, scope)) = (self.asking(access), change.permission());
+        let cx = self.asking(access);
+        let (operation, scope) = change.permission();
         cx.require(operation, scope)?;
         let target = |subject: &str| {
             let target = cx.unalias(subject);

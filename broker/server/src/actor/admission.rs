@@ -64,7 +64,8 @@ impl PendingConnection {
         mut unauthenticated_client: UnauthenticatedGuard,
         eviction: Eviction,
     ) {
-        let (shared, socket) = (Arc::clone(&self.local.shared), Rc::clone(&self.socket));
+        let shared = Arc::clone(&self.local.shared);
+        let socket = Rc::clone(&self.socket);
         let mut dismissed = pin!(async {
             tokio::time::timeout(shared.clients.unauthenticated_clients.timeout, eviction)
                 .await
@@ -110,7 +111,8 @@ impl PendingConnection {
         let mailbox = connection::start(&local, Rc::clone(&socket), client, origin, slot, Some(unauthenticated_client));
         if let Some(limit) = dismissed.await {
             count(limit);
-            let (listener, reason) = (&*listener, limit.name());
+            let listener = &*listener;
+            let reason = limit.name();
             tracing::warn!(%client, listener, reason, "closed a connection that has reached a limit before its login");
             socket.abandon();
             mailbox.schedule();
@@ -124,7 +126,8 @@ impl PendingConnection {
         // The log writes only the first few lines with the same `reason`, and counts the others.
         tracing::warn!(client = %self.client, listener = &*listener, reason, detail, "a TLS handshake has failed");
         let decision = Decision::LoginFailed { mechanism: "TLS", user: None, reason: detail };
-        let (client_id, request) = (String::new(), "TLS handshake".to_owned());
+        let client_id = String::new();
+        let request = "TLS handshake".to_owned();
         let event = AuditEvent { principal, host: client_host, listener, client_id, request, decision };
         self.local.shared.audit.record(event);
     }

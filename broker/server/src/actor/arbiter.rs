@@ -80,7 +80,8 @@ pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<ArbiterState>);
 impl ArbiterState {
     /// Creates the state of an arbiter that has no actors yet.
     pub(super) fn new(number: usize, shared: Arc<ServerState>) -> Rc<Self> {
-        let (inbox, parked) = (Arc::clone(shared.arbiters.inbox(number)), shared.meters.storage_parked.clone());
+        let inbox = Arc::clone(shared.arbiters.inbox(number));
+        let parked = shared.meters.storage_parked.clone();
         let context = Context {
             front: Arc::clone(&shared.node),
             me: shared.me(),

@@ -189,7 +189,8 @@ impl Client {
         if self.place.is_some() || !core.is_authenticated() || self.socket.is_broken() {
             return;
         }
-        let (shared, owner) = (&self.local.shared, core.owner());
+        let shared = &self.local.shared;
+        let owner = core.owner();
         match shared.clients.take_place(&shared.node.settings, &owner) {
             Ok(place) => self.place = Some(place),
             Err(full) => {

@@ -17,7 +17,8 @@ use crate::metrics::{MetricHandles, gauge_value};
 pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedCoordinator) {
     let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || CoordinatorEvent::Timer));
     local.coordinators.borrow_mut().insert(hosted.id(), Rc::clone(&mailbox));
-    let (reported, transactions) = (GroupCoordinatorStats::default(), TransactionCoordinatorStats::default());
+    let reported = GroupCoordinatorStats::default();
+    let transactions = TransactionCoordinatorStats::default();
     turn::start(CoordinatorActor { hosted, reported, transactions }, mailbox, local);
 }
 

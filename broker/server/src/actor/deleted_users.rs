@@ -20,7 +20,8 @@ pub(super) fn follow(local: &Rc<ArbiterState>, id: ConnectionId, user: &Principa
 }
 
 async fn check(local: Rc<ArbiterState>) {
-    let (directory, mut checked) = (&local.shared.node.directory, None);
+    let directory = &local.shared.node.directory;
+    let mut checked = None;
     while !local.connections.is_stopping() {
         let before = directory.image();
         tokio::time::sleep(INTERVAL).await;

@@ -73,7 +73,8 @@ impl DiskIo for ArbiterHost<'_> {
     }
 
     fn log_config(&self, config: LogConfig) -> LogConfig {
-        let (shared, journal) = (&self.0.shared, self.0.context.journal.clone());
+        let shared = &self.0.shared;
+        let journal = self.0.context.journal.clone();
         LogConfig {
             journal,
             open_segments: shared.storage.open_segments.clone(),
@@ -152,7 +153,8 @@ impl Threads for ArbiterHost<'_> {
     }
 
     fn run_command(&mut self, id: ConnectionId, token: u64, call: ServiceCall) {
-        let (local, clients) = (Rc::clone(self.0), &self.0.shared.clients);
+        let local = Rc::clone(self.0);
+        let clients = &self.0.shared.clients;
         let owner = local.connections.owner(id);
         let (result, place) = match call {
             ServiceCall::Command(command) => clients.commands.submit(&owner, command),

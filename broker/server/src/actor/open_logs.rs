@@ -23,7 +23,8 @@ const THREADS: usize = 8;
 
 /// Opens the logs, and sends the results to the metadata actor.
 pub(super) fn open(local: &ArbiterState, logs: Vec<LogToOpen>) {
-    let (count, mut logs) = (logs.len(), logs.into_iter());
+    let count = logs.len();
+    let mut logs = logs.into_iter();
     let jobs =
         (0..count.div_ceil(LOGS_PER_JOB)).map(|_| job(&local.shared, logs.by_ref().take(LOGS_PER_JOB).collect()));
     let jobs = Arc::new(Mutex::new(jobs.collect::<Vec<_>>().into_iter()));

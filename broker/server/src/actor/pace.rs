@@ -154,7 +154,8 @@ impl Pace {
     }
 
     fn longest_at(&self, now: Instant) -> (u64, [Duration; 2]) {
-        let (minute, (last, turns)) = (now.as_micros() / 60_000_000, self.longest.get());
+        let minute = now.as_micros() / 60_000_000;
+        let (last, turns) = self.longest.get();
         match minute.saturating_sub(last) {
             0 => (last, turns),
             1 => (minute, [turns[1], Duration::ZERO]),
@@ -220,7 +221,8 @@ mod tests {
 
     /// Runs `test` and then all slices. Returns the noted names.
     fn order_of(test: impl FnOnce(&Rc<Pace>, &Order)) -> String {
-        let (pace, order) = (Pace::new(Clock::start()), Order::default());
+        let pace = Pace::new(Clock::start());
+        let order = Order::default();
         actix_rt::System::new().block_on(async {
             test(&pace, &order);
             while pace.is_running.get() {
@@ -243,12 +245,14 @@ mod tests {
         let order = order_of(|pace, order| {
             let (mut client, server) = UnixStream::pair().unwrap();
             server.set_nonblocking(true).unwrap();
-            let (server, request) = (tokio::net::UnixStream::from_std(server).unwrap(), note(order, 'r'));
+            let server = tokio::net::UnixStream::from_std(server).unwrap();
+            let request = note(order, 'r');
             actix_rt::spawn(async move {
                 server.readable().await.unwrap();
                 after_hops(request).await;
             });
-            let ((complete, completed), flush) = (tokio::sync::oneshot::channel::<()>(), note(order, 'f'));
+            let (complete, completed) = tokio::sync::oneshot::channel::<()>();
+            let flush = note(order, 'f');
             actix_rt::spawn(async move {
                 completed.await.unwrap();
                 after_hops(flush).await;
@@ -282,7 +286,9 @@ mod tests {
     #[test]
     fn a_slice_grows_with_the_other_work() {
         let order = order_of(|pace, order| {
-            let (own, grown, begun) = (Rc::clone(pace), note(order, 'g'), pace.clock.instant());
+            let own = Rc::clone(pace);
+            let grown = note(order, 'g');
+            let begun = pace.clock.instant();
             let turn = move || {
                 own.begin_turn(begun, true);
                 if own.turn_end().since(begun) >= MAX_SLICE / 2 {
@@ -299,10 +305,13 @@ mod tests {
     #[test]
     fn brief_threads_always_get_the_processor_and_busy_ones_an_eighth_of_it() {
         let offers_in_a_second = |absence: Duration| {
-            let (pace, mut now, mut offers) = (Pace::new(Clock::start()), Instant::ZERO, 0);
+            let pace = Pace::new(Clock::start());
+            let mut now = Instant::ZERO;
+            let mut offers = 0;
             while now.as_micros() < 1_000_000 {
                 pace.offer_processor(now, || {
-                    (now, offers) = (now.after(absence), offers + 1);
+                    now = now.after(absence);
+                    offers = offers + 1;
                     now
                 });
                 now = now.after(MIN_SLICE);
@@ -314,7 +323,8 @@ mod tests {
 
     #[test]
     fn the_longest_turn_is_shown_for_one_to_two_minutes() {
-        let (pace, at) = (Pace::new(Clock::start()), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
+        let pace = Pace::new(Clock::start());
+        let at = |seconds| Instant::ZERO.after(Duration::from_secs(seconds));
         for (second, millis) in [(58, 7), (59, 1), (61, 3)] {
             pace.end_turn(at(second), Duration::from_millis(millis), false);
         }

@@ -32,7 +32,8 @@ fn gather(first: ReplicaEvent, mailbox: &Mailbox<ReplicaEvent>) -> ReplicaEvent 
     if !has_room(bytes) {
         return first;
     }
-    let (mut calls, mut next) = (Vec::with_capacity(MAX_GATHERED.min(mailbox.len() + 1)), Some(first));
+    let mut calls = Vec::with_capacity(MAX_GATHERED.min(mailbox.len() + 1));
+    let mut next = Some(first);
     while let Some(ReplicaEvent::Call { from, op }) = next {
         calls.push((from, op));
         next = if calls.len() < MAX_GATHERED && has_room(bytes) { mailbox.pop() } else { None };
@@ -48,7 +49,8 @@ pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
     if hosted.view().is_none() {
         local.shared.meters.witnesses.increment(1);
     }
-    let (counters, disk) = (Counters::default(), (false, false));
+    let counters = Counters::default();
+    let disk = (false, false);
     turn::start(
         PartitionActor { hosted, mailbox: Rc::clone(&mailbox), counters, disk, has_known_leader: false },
         mailbox,
@@ -70,14 +72,16 @@ struct PartitionActor {
 impl PartitionActor {
     /// Updates the metrics and writes log lines when the replica's consensus state or disk health has changed.
     fn report(&mut self, local: &ArbiterState) {
-        let (shared, consensus) = (&local.shared, self.hosted.consensus());
+        let shared = &local.shared;
+        let consensus = self.hosted.consensus();
         let Some(view) = self.hosted.view() else { return };
         let before = std::mem::replace(&mut self.counters, consensus.counters());
         if before != self.counters {
             let image = shared.node.directory.image();
             let name = image.topic_by_id(view.partition.topic).map_or("", |topic| &*topic.name);
             let now = shared.clock.instant();
-            let (status, partition) = (consensus.status(), view.partition);
+            let status = consensus.status();
+            let partition = view.partition;
             shared.replication.tell(now, name, partition, &before, &self.counters, &status);
             if self.counters.unclean_recoveries > before.unclean_recoveries
                 && let Some((high_watermark, end)) = self.counters.recovered

@@ -139,7 +139,8 @@ mod tests {
     #[test]
     fn another_actor_overtakes_a_crowd_which_keeps_its_order() {
         const SIZE: usize = 20 * TURNS_PER_ROUND;
-        let (run_queue, turns) = (Rc::<RunQueue>::default(), Rc::default());
+        let run_queue = Rc::<RunQueue>::default();
+        let turns = Rc::default();
         actix_rt::System::new().block_on(async {
             let members: Vec<_> = (0..SIZE).map(|n| run_queue.join(probe(n, &turns, Running::Continue))).collect();
             let other = AnyActor(Box::new(probe(SIZE, &turns, Running::Continue))).start();
@@ -173,7 +174,8 @@ mod tests {
 
     #[test]
     fn an_actor_is_dropped_when_it_stops_or_its_arbiter_ends() {
-        let (run_queue, turns) = (Rc::<RunQueue>::default(), Rc::default());
+        let run_queue = Rc::<RunQueue>::default();
+        let turns = Rc::default();
         actix_rt::System::new().block_on(async {
             let members = [Running::Stop, Running::Continue].map(|then| run_queue.join(probe(0, &turns, then)));
             assert!(members.iter().all(RunQueueEntry::wake));

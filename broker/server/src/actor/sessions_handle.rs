@@ -169,7 +169,9 @@ impl SessionsHandle {
     /// Logs a refused session, unless the same reason was logged recently: a refused broker reconnects many times a
     /// second, which would flood the log.
     pub(super) fn log_refusal(&self, broker: BrokerId, by_remote: bool, reason: Refusal) {
-        let (now, name, mut refusals) = (self.clock.instant(), reason.name(), self.refusals.borrow_mut());
+        let now = self.clock.instant();
+        let name = reason.name();
+        let mut refusals = self.refusals.borrow_mut();
         let is_recent = |(logged, at): &LoggedRefusal| *logged == name && now < at.after(REFUSAL_INTERVAL);
         if refusals.get(&(broker, by_remote)).is_some_and(is_recent) {
             return;

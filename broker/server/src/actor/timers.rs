@@ -79,7 +79,8 @@ impl Timers {
     /// Creates a timer that is not set yet.
     pub(crate) fn slot(self: &Rc<Self>) -> TimerSlot {
         self.last_key.set(self.last_key.get() + 1);
-        let (timers, key) = (Rc::downgrade(self), self.last_key.get());
+        let timers = Rc::downgrade(self);
+        let key = self.last_key.get();
         TimerSlot { timers, key, queued: Cell::new(Instant::NEVER), wanted: Cell::new(Instant::NEVER) }
     }
 
@@ -204,7 +205,8 @@ mod tests {
         }
 
         fn fire(&self, _: Instant) {
-            let (chains, [running, most, ended]) = (Rc::clone(&self.chains), self.chains.get());
+            let chains = Rc::clone(&self.chains);
+            let [running, most, ended] = self.chains.get();
             chains.set([running + 1, most.max(running + 1), ended]);
             actix_rt::spawn(async move {
                 for _ in 0..4 {
@@ -218,7 +220,8 @@ mod tests {
     #[test]
     fn a_flood_of_timers_fires_at_the_rate_at_which_their_work_ends() {
         const FLOOD: usize = 10_000;
-        let (timers, chains) = (Timers::new(), Rc::new(Cell::new([0; 3])));
+        let timers = Timers::new();
+        let chains = Rc::new(Cell::new([0; 3]));
         for _ in 0..FLOOD {
             set(&(Rc::new(Busy { slot: timers.slot(), chains: Rc::clone(&chains) }) as _), at(0));
         }

@@ -139,7 +139,8 @@ impl<B: Behaviour> CoreActor<B> {
     }
 
     fn postpone(&self, used: Duration) {
-        let (mailbox, slice) = (Rc::clone(&self.mailbox), Rc::clone(&self.slice));
+        let mailbox = Rc::clone(&self.mailbox);
+        let slice = Rc::clone(&self.slice);
         if B::TAKES_BACKLOG {
             return after_others(Box::new(move || mailbox.schedule()));
         }
@@ -161,7 +162,8 @@ impl<B: Behaviour> CoreActor<B> {
         if awaits && !self.mailbox.promote(B::is_bulk, B::overtakes) {
             return Running::Continue;
         }
-        let (now, in_slice) = (self.local.shared.clock.now(), !awaits && self.slice.take() == Slice::Granted);
+        let now = self.local.shared.clock.now();
+        let in_slice = !awaits && self.slice.take() == Slice::Granted;
         self.local.pace.begin_turn(now.instant, in_slice);
         let after = self.turn(now, in_slice);
         let end = self.local.shared.clock.instant();

@@ -10,7 +10,8 @@ impl AuditLog {
     pub(crate) fn record_certificate(&self, origin: &Origin) {
         if !origin.principal.is_anonymous() {
             let Origin { principal, client_host: host, listener, .. } = origin.clone();
-            let (request, decision) = ("TLS handshake".to_owned(), Decision::LoggedIn { mechanism: "TLS" });
+            let request = "TLS handshake".to_owned();
+            let decision = Decision::LoggedIn { mechanism: "TLS" };
             self.record(AuditEvent { principal, host, listener, client_id: String::new(), request, decision });
         }
     }

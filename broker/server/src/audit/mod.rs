@@ -69,9 +69,11 @@ impl AuditLog {
         };
         let file = AuditFile::new(Path::new(&path), config.get(AUDIT_LOG_MAX_BYTES).unsigned_abs())
             .map_err(|error| StartError::Contradiction(format!("`audit.log.file`: cannot write {path}: {error}")))?;
-        let (queue, phase) = (Mutex::default(), Mutex::new(Phase::Open));
+        let queue = Mutex::default();
+        let phase = Mutex::new(Phase::Open);
         let writer = Arc::new(Writer { clock, queue, phase, phase_changed: Condvar::new() });
-        let (shared, counts) = (Arc::clone(&writer), meters.clone());
+        let shared = Arc::clone(&writer);
+        let counts = meters.clone();
         crate::metrics::spawn("audit", move || shared.run(&file, broker, &counts)).map_err(StartError::Thread)?;
         Ok(Self { meters, writer: Some(writer) })
     }
@@ -84,7 +86,8 @@ impl AuditLog {
             Decision::LoggedIn { .. } | Decision::Access { .. } | Decision::Changed { .. } => {}
         }
         let Some(writer) = &self.writer else { return };
-        let (now, event) = (writer.clock.now(), line::shortened(event));
+        let now = writer.clock.now();
+        let event = line::shortened(event);
         if !writer.queue.lock().push(now, event) {
             self.meters.dropped.increment(1);
         }

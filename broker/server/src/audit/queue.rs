@@ -111,11 +111,14 @@ impl Queue {
             let logins = lane.logins.entry(event.principal.clone()).or_default();
             *logins += 1;
             if *logins > LOGINS_PER_USER {
-                (event.host, event.client_id, event.request) = ("*".into(), String::new(), String::new());
+                event.host = "*".into();
+                event.client_id = String::new();
+                event.request = String::new();
             }
         }
         if let Some((repeats, last)) = lane.seen.get_mut(&event) {
-            (*repeats, *last) = (*repeats + 1, now.wall);
+            *repeats = *repeats + 1;
+            *last = now.wall;
             return true;
         }
         let is_refusal = matches!(kind, Kind::FailedLogin | Kind::Denied);

@@ -14,7 +14,9 @@ use super::*;
 const BROKER: BrokerId = BrokerId(7);
 
 fn event(host: &str, decision: Decision) -> AuditEvent {
-    let (principal, client_id, request) = (Principal::user("alice"), "app".to_owned(), "Fetch".to_owned());
+    let principal = Principal::user("alice");
+    let client_id = "app".to_owned();
+    let request = "Fetch".to_owned();
     AuditEvent { principal, host: host.into(), listener: "PUBLIC".into(), client_id, request, decision }
 }
 
@@ -90,7 +92,10 @@ fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
     println!("seed {seed}");
     let mut rng = millrace_support::SeededRng::xorshift(seed, 0);
     let mut below = |bound| rng.below(bound);
-    let (mut queue, mut now, mut dropped, mut lines) = (Queue::default(), 0, 0, 0);
+    let mut queue = Queue::default();
+    let mut now = 0;
+    let mut dropped = 0;
+    let mut lines = 0;
     let mut unwritten = BTreeMap::<AuditEvent, u64>::new();
     for step in (0..20_000).rev() {
         now += below(WINDOW.as_secs() / 2);
@@ -107,7 +112,8 @@ fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
         }
         if below(100) == 0 || step == 0 {
             let batch = queue.take(at(now), step == 0);
-            (dropped, lines) = (dropped - batch.dropped, lines + batch.entries.len());
+            dropped = dropped - batch.dropped;
+            lines = lines + batch.entries.len();
             for Entry { event, count, .. } in batch.entries {
                 assert!(count == 1 || !matches!(event.decision, Decision::Changed { .. }));
                 *unwritten.get_mut(&event).unwrap() -= count;
@@ -136,7 +142,8 @@ fn rotations_bound_the_files_and_keep_administrative_lines() {
 #[test]
 fn a_torn_line_and_a_moved_file_do_not_harm_later_lines() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, moved) = (dir.path().join("audit"), dir.path().join("moved"));
+    let path = dir.path().join("audit");
+    let moved = dir.path().join("moved");
     fs::write(&path, r#"{"time":"19"#).unwrap();
     let file = AuditFile::new(&path, 4_096).unwrap();
     file.append(&[text(changed("first"))]).unwrap();

@@ -103,7 +103,8 @@ impl CallRouter {
         let answered = async {
             // The semaphore is never closed, so the result always holds a permit.
             let _turn = self.turns.acquire().await;
-            let (token, (reply, answer)) = (self.next_token.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+            let token = self.next_token.fetch_add(1, Ordering::Relaxed);
+            let (reply, answer) = oneshot::channel();
             self.asked.lock().insert((to, token), reply);
             let _asking = CancelGuard(self, (to, token));
             self.outbox.send(to, token, BrokerMessage::Call(call)).await.map_err(CallFailure::Refused)?;
@@ -157,7 +158,8 @@ impl CallRouter {
 
     fn admit(&self, key: Key, call: BrokerCall) -> Option<()> {
         let owner = Owner::of_client(&call.principal, &call.host, false);
-        let (account, bytes) = (self.served_bytes.account(&owner), call.body.len());
+        let account = self.served_bytes.account(&owner);
+        let bytes = call.body.len();
         let memory = (owner == Owner::Broker || fits(&account, bytes)).then(|| account.charge(bytes))?;
         let room = [self.served_places.account(&owner).take(1).ok()?, memory];
         let mut served = self.served.lock();
@@ -203,7 +205,8 @@ mod tests {
     }
 
     fn call() -> BrokerCall {
-        let (principal, timeout) = (Principal::user("alice"), Duration::from_secs(3_600));
+        let principal = Principal::user("alice");
+        let timeout = Duration::from_secs(3_600);
         BrokerCall { principal, host: "::1".into(), timeout, question: None, body: Bytes::from_static(b"echo") }
     }
 
@@ -230,7 +233,8 @@ mod tests {
     #[test]
     fn one_call_may_exceed_the_memory() {
         actix_rt::System::new().block_on(async {
-            let ((board, deliver), large) = (looped(), || BrokerCall { body: vec![0; 300_000].into(), ..call() });
+            let (board, deliver) = looped();
+            let large = || BrokerCall { body: vec![0; 300_000].into(), ..call() };
             let mut first = Box::pin(board.ask(PEER, large()));
             assert!((&mut first).now_or_never().is_none());
             deliver(&board);

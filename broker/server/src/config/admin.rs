@@ -15,7 +15,8 @@ use crate::error::StartError;
 /// Moves the default of `admin.listener` to every interface, if `admin.open` is set. The flag `--dev` also removes
 /// the default delay of a group's first rebalance.
 pub(super) fn imply_open(values: &mut Values) {
-    let (flag, delay) = ("flag --dev", GROUP_INITIAL_REBALANCE_DELAY_MS.name);
+    let flag = "flag --dev";
+    let delay = GROUP_INITIAL_REBALANCE_DELAY_MS.name;
     if values.location(ADMIN_OPEN.name) == Some(flag) && values.location(delay).is_none() {
         values.set(delay, "0", flag.to_owned(), Origin::Flag);
     }
@@ -58,7 +59,8 @@ pub(super) fn address(
     if protocol.has_sasl() {
         super::logins::check(broker, ADMIN_LISTENER_NAME)?;
     }
-    let (is_open, demands_login) = (broker.get(ADMIN_OPEN), demands_login(broker, ADMIN_LISTENER_NAME, protocol));
+    let is_open = broker.get(ADMIN_OPEN);
+    let demands_login = demands_login(broker, ADMIN_LISTENER_NAME, protocol);
     if is_open && demands_login {
         let text = format!(
             "`{ADMIN_OPEN}` (--dev) asks for an interface without a login, but `{ADMIN_SECURITY_PROTOCOL}` is \

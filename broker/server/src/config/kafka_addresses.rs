@@ -35,7 +35,8 @@ pub(super) fn find_peers(values: &mut Values) {
     let host_of =
         |names: &str| Some(host(&named(values, ADVERTISED_LISTENERS.name, names)?)).filter(|host| !host.is_empty());
     let own_host = host_of("inter.broker.listener.name");
-    let (mut listener, mut advertised) = (None, own_host);
+    let mut listener = None;
+    let mut advertised = own_host;
     let is_voter = is_controller_only || voters.len() > 1 && !is_broker_only;
     if let Some(own) = named(values, LISTENERS.name, "controller.listener.names").filter(|_| is_voter) {
         let id = [text(values, NODE_ID.name), text(values, BROKER_ID.name)].into_iter().find(|id| !id.is_empty());

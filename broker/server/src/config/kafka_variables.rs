@@ -103,7 +103,8 @@ fn by_key<'a>(environment: &'a BTreeMap<String, String>, values: &mut Values) ->
     let mut listeners: Vec<String> =
         listeners.iter().filter_map(|name| environment.get(*name)).flat_map(|value| listener_names(value)).collect();
     listeners.extend(values.known.get(LISTENERS.name).map(|set| listener_names(&set.value)).unwrap_or_default());
-    let (mut keys, mut unused) = (BTreeMap::new(), BTreeMap::<String, Vec<&str>>::new());
+    let mut keys = BTreeMap::new();
+    let mut unused = BTreeMap::<String, Vec<&str>>::new();
     for (name, value) in all {
         match key(name, value, &listeners) {
             Ok(key) => {

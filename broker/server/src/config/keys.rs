@@ -90,7 +90,8 @@ mod tests {
         let config = BrokerConfig::new([("cluster.key.file", path.display().to_string())]).expect("a known key");
         let error = Keys::of(&config).expect_err("no file").to_string();
         assert!(error.contains("`cluster.key.file`") && error.contains("cannot read"), "{error}");
-        let (old, new) = ("01".repeat(32), "02".repeat(32));
+        let old = "01".repeat(32);
+        let new = "02".repeat(32);
         std::fs::write(&path, &old).expect("written");
         let keys = Keys::of(&config).expect("a valid file");
         let reread = |text: &str| {

@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn the_lowest_limit_of_either_version_counts() {
-        let (own, parent) = ("sys/fs/cgroup/a/b/memory.max", "sys/fs/cgroup/a/memory.max");
+        let own = "sys/fs/cgroup/a/b/memory.max";
+        let parent = "sys/fs/cgroup/a/memory.max";
         let top = "sys/fs/cgroup/memory/memory.limit_in_bytes";
         for (groups, files, expected) in [
             ("0::/a/b\n", &[(own, "max\n")][..], 8_192),

@@ -28,7 +28,8 @@ pub const USERS: &str = "users.json";
 /// Sets the keys that `security.dir` implies, if it is set.
 pub(super) fn imply(values: &mut Values) {
     let Some(setting) = values.known.get(SECURITY_DIR.name).cloned() else { return };
-    let (folder, location) = (Path::new(&setting.value), setting.location);
+    let folder = Path::new(&setting.value);
+    let location = setting.location;
     let users = match check(folder) {
         Ok(users) => users,
         Err(reason) => {
@@ -94,7 +95,8 @@ fn secure_listeners(values: &mut Values, location: &str) {
         let location = values.location(key).unwrap_or(location).to_owned();
         values.set(key, &named, location, Origin::Flag);
     }
-    let (listeners, mut map) = (value(values, LISTENERS), value(values, LISTENER_SECURITY_PROTOCOL_MAP));
+    let listeners = value(values, LISTENERS);
+    let mut map = value(values, LISTENER_SECURITY_PROTOCOL_MAP);
     for listener in list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok()) {
         let is_mapped = list(&map)
             .into_iter()
@@ -115,8 +117,8 @@ fn check_only_advertised(values: &mut Values, address: &str) {
     let addresses = list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok());
     let names: BTreeSet<String> = addresses.map(|address| address.name).collect();
     if names.len() > 1 && !list(address).is_empty() && !address.contains("://") {
-        let (location, names) =
-            (values.location(ADVERTISED_LISTENERS.name).unwrap_or_default().to_owned(), Vec::from_iter(names));
+        let location = values.location(ADVERTISED_LISTENERS.name).unwrap_or_default().to_owned();
+        let names = Vec::from_iter(names);
         let reason = format!("`{ADVERTISED_LISTENERS}`: write NAME://{address}, where NAME is {}", names.join(" or "));
         values.fault(StartError::ConfigSyntax { location, reason });
     }

@@ -29,8 +29,8 @@ mod tests {
     fn a_member_has_the_default_store_only_if_it_exists() {
         let data = tempfile::tempdir().unwrap();
         let config = BrokerConfig::new([("log.dir", data.path().to_str().unwrap())]).unwrap();
-        let (folder, url) =
-            (data.path().join("remote"), || with_store(config.clone(), false).unwrap().get(REMOTE_STORE_URL));
+        let folder = data.path().join("remote");
+        let url = || with_store(config.clone(), false).unwrap().get(REMOTE_STORE_URL);
         assert_eq!(url(), None);
         std::fs::create_dir(&folder).unwrap();
         assert_eq!(url().as_deref(), folder.to_str());

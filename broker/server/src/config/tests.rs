@@ -68,7 +68,8 @@ fn what_no_key_takes_is_refused_by_name_and_place() {
 
 #[test]
 fn values_that_contradict_each_other_are_refused_once_all_are_known() {
-    let (shortest, longest) = ("group.min.session.timeout.ms", "group.max.session.timeout.ms");
+    let shortest = "group.min.session.timeout.ms";
+    let longest = "group.max.session.timeout.ms";
     let text = error(Some("group.max.session.timeout.ms = 5000"), &[], &[]);
     assert!(text.contains("is greater than group.max.session.timeout.ms (5000)"), "{text}");
     let lower = format!("{longest} = 5000\n{shortest} = 1000\n");

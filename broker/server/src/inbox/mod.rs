@@ -75,7 +75,8 @@ impl Inbox {
     /// Moves the messages of `batch` into the inbox, in order. Returns the calls that were refused because the inbox is
     /// full.
     pub(crate) fn send_batch(&self, batch: &mut Vec<ArbiterMessage>) -> Vec<Message> {
-        let (mut messages, mut refused) = (self.messages.lock(), Vec::new());
+        let mut messages = self.messages.lock();
+        let mut refused = Vec::new();
         for arbiter_message in batch.drain(..) {
             let is_call = matches!(&arbiter_message, ArbiterMessage::Message(message) if message.caller().is_some());
             messages.calls += usize::from(is_call);

@@ -62,7 +62,8 @@ pub(crate) fn text(
 
 /// Returns a heading and example commands for a client of `listener`, which it reaches at `at`.
 fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> String {
-    let (protocol, keys) = (config.protocol(&listener.name), config.broker.of_listener(&listener.name));
+    let protocol = config.protocol(&listener.name);
+    let keys = config.broker.of_listener(&listener.name);
     let mut settings = vec![format!("security.protocol={protocol}")];
     if protocol.has_tls() {
         settings.push("ssl.ca.location=CA_FILE".to_owned());
@@ -75,14 +76,17 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
     if config.security_of(&listener.name).tls.is_some_and(|tls| tls.needs_client_certificate()) {
         settings.extend(["ssl.certificate.location=CERTIFICATE_FILE", "ssl.key.location=KEY_FILE"].map(str::to_owned));
     }
-    let (mut heading, mut kcat, mut own) = (String::new(), "", "");
+    let mut heading = String::new();
+    let mut kcat = "";
+    let mut own = "";
     if protocol != SecurityProtocol::Plaintext {
         heading = format!(
             "\nClients of {} need these settings, here in client.conf:\n  {}\n",
             listener.name,
             settings.join("\n  ")
         );
-        (kcat, own) = (" -F client.conf", " --client-config client.conf");
+        kcat = " -F client.conf";
+        own = " --client-config client.conf";
     }
     format!(
         "{heading}\nTry next:\n  echo hello | kcat{kcat} -b {at} -t greetings -P\n  kcat{kcat} -b {at} -t greetings -C -e\n  \
@@ -95,7 +99,8 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
 fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
     let keys =
         [CLUSTER_KEY_FILE, PEER_TLS, PEER_SSL_KEYSTORE_LOCATION, PEER_SSL_KEY_LOCATION, PEER_SSL_TRUSTSTORE_LOCATION];
-    let (folder, is_local) = (config.broker.configured(SECURITY_DIR), is_loopback(&peer.host));
+    let folder = config.broker.configured(SECURITY_DIR);
+    let is_local = is_loopback(&peer.host);
     let implied_key = folder.map(|folder| Path::new(folder).join(security_dir::CLUSTER_KEY));
     let is_implied = |key: &BrokerKey<Option<String>>| {
         key.name == CLUSTER_KEY_FILE.name && config.broker.configured(*key).map(Path::new) == implied_key.as_deref()

@@ -102,7 +102,8 @@ fn check_empty_list(config: &Config, image: &Image, own: Option<DirectoryId>) ->
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.
 pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
     let topics = initial_topics(&config.broker).unwrap_or_default();
-    let (image, listed) = (shared.node.directory.image(), config.jaas.users.keys().cloned().collect::<BTreeSet<_>>());
+    let image = shared.node.directory.image();
+    let listed = config.jaas.users.keys().cloned().collect::<BTreeSet<_>>();
     if listed.is_empty()
         && let Some(user) = unlisted(&image).pop_first()
     {
@@ -158,7 +159,8 @@ fn lacks_leader(shared: &ServerState, name: &str) -> bool {
 
 impl Pending {
     async fn complete(&mut self, shared: &ServerState) {
-        let (mut reminder, mut delay) = (WarningTimer::new(shared.clock.instant()), INTERVAL);
+        let mut reminder = WarningTimer::new(shared.clock.instant());
+        let mut delay = INTERVAL;
         while let Some(reason) = self.attempt(shared).await {
             if reminder.is_due(shared.clock.instant()) {
                 tracing::warn!(reason, "waiting to create the initial topics and users");
@@ -224,7 +226,8 @@ fn is_declared(security: &Security, user: &UserCredential) -> bool {
 /// Whether the cluster got its users in another way. The first user lacks the mark for a moment, but has its password.
 fn has_own_users(security: &Security, listed: &BTreeMap<String, Secret>) -> bool {
     let is_listed = |user: &UserCredential| {
-        let (salt, iterations) = (user.credential.salt.clone(), user.credential.iterations);
+        let salt = user.credential.salt.clone();
+        let iterations = user.credential.iterations;
         listed
             .get(&user.name)
             .is_some_and(|password| derive(&user.name, password, user.mechanism, salt, iterations) == *user)

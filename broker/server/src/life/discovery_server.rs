@@ -42,7 +42,8 @@ pub(super) async fn join(disk: &dyn Disk, port: &PeerPort, options: JoinOptions)
     let drive = async {
         let clock = Clock::start();
         let mut discoveries = FuturesUnordered::new();
-        let (mut event, mut timer) = (JoinEvent::Start, Instant::ZERO);
+        let mut event = JoinEvent::Start;
+        let mut timer = Instant::ZERO;
         loop {
             let mut effects = Vec::new();
             joiner.borrow_mut().step(clock.now(), event, &mut effects);
@@ -80,7 +81,9 @@ pub(super) async fn ask_seeds(
     sole_broker: &SoleBroker,
 ) -> Result<SoleBrokerDecision, StartError> {
     let ask = async {
-        let (clock, discovery, seeds) = (Clock::start(), sole_broker.discovery(), &config.peering.seeds);
+        let clock = Clock::start();
+        let discovery = sole_broker.discovery();
+        let seeds = &config.peering.seeds;
         let mut reminder = WarningTimer::new(clock.instant());
         loop {
             let answers = join_all(seeds.iter().map(|seed| discovery::discovery(&port.tls, seed, &discovery))).await;
@@ -124,7 +127,8 @@ async fn accept(
 ) -> Infallible {
     // There are no sessions yet whose keepalives a handshake could delay, so the handshakes need no thread.
     let peer_acceptor = PeerAcceptor::new(tls.clone(), Handshakes::default());
-    let (mut receiving, mut serving) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let mut receiving = FuturesUnordered::new();
+    let mut serving = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;

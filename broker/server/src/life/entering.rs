@@ -116,7 +116,8 @@ pub(super) async fn enter(
             (None, None) => Some(Unformatted { directory_id: DirectoryId(random::uuid()), names: None }),
         };
         if let Some(unformatted) = unformatted {
-            (registered, role) = (None, None);
+            registered = None;
+            role = None;
             contacts = join(config, &**disk, unformatted, port).await?;
         }
     }
@@ -130,7 +131,8 @@ pub(super) async fn enter(
     repair_journals(config, &data_dir, is_alone)?;
     let evidence = data_dir.restored()?;
     // Damaged metadata may have lost the other brokers.
-    let (is_restored, is_alone) = (evidence.is_some(), is_alone && evidence != Some(Evidence::DamagedJournal));
+    let is_restored = evidence.is_some();
+    let is_alone = is_alone && evidence != Some(Evidence::DamagedJournal);
     restored::announce(config, &data_dir, is_alone)?;
     let stop = stop.filter(|_| evidence == Some(Evidence::Copied) && data_dir.was_clean());
     let may_have_moved = stop.is_some_and(restored::announce_stop) && !is_alone;
@@ -177,7 +179,8 @@ async fn give_up_false_start(
 ) -> Result<Option<Unformatted>, StartError> {
     let Identity { directory_id, cluster_id, joined, .. } = identity;
     // Giving up removes all data, so the cluster must be known to be empty (rule W11).
-    let (logs, is_intact) = (list_logs(disk)?, metadata_remains(disk, *directory_id).is_ok_and(|left| left.is_whole));
+    let logs = list_logs(disk)?;
+    let is_intact = metadata_remains(disk, *directory_id).is_ok_and(|left| left.is_whole);
     let knows_logs = |image: &Image| image.topic_count() > 0 || logs.iter().all(|log| image.has_deleted(log.topic));
     let image = image.filter(|image| joined.is_none() && is_intact && knows_logs(image));
     let Some(sole_broker) =
@@ -195,7 +198,8 @@ async fn give_up_false_start(
             Ok(None)
         }
         SoleBrokerDecision::Refuse(seed, other) => {
-            let (path, own) = (config.absolute_data_dir(), cluster_id.clone());
+            let path = config.absolute_data_dir();
+            let own = cluster_id.clone();
             Err(StartError::SeedOfOtherCluster { path, own, seed: seed.to_string(), other })
         }
         SoleBrokerDecision::RefuseCopy(seed) => {

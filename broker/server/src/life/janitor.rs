@@ -77,7 +77,9 @@ async fn release_mappings(shared: Arc<ServerState>) {
 /// does not fill the queue.
 async fn watch_disk_space(shared: Arc<ServerState>) {
     loop {
-        let (disk, node, now) = (Arc::clone(&shared.storage.disk), Arc::clone(&shared.node), shared.clock.instant());
+        let disk = Arc::clone(&shared.storage.disk);
+        let node = Arc::clone(&shared.node);
+        let now = shared.clock.instant();
         let (done, probed) = tokio::sync::oneshot::channel();
         let job = StorageJob::new("disk space", move || {
             read_disk_space(&*disk, node.directory.space());

@@ -38,7 +38,8 @@ pub(super) fn heal(config: &Config, data_dir: &DataDir) -> Result<(), StartError
 
 /// Lets the next start notice metadata from before this one. In a cluster, the other brokers have the later entries.
 pub(super) async fn note_own_registration(shared: &ServerState) {
-    let (image, incarnation) = (shared.node.directory.image(), shared.node.settings.incarnation);
+    let image = shared.node.directory.image();
+    let incarnation = shared.node.settings.incarnation;
     if image.brokers().values().map(|broker| broker.incarnation).eq([incarnation])
         && let Some(number) = image.brokers().keys().find_map(|id| image.start_of(*id))
         && let Some(Err(error)) =

@@ -25,7 +25,8 @@ type Listener = (BrokerId, String, u16);
 
 /// Probes for as long as the broker runs.
 pub(super) async fn run(shared: Arc<ServerState>) {
-    let (directory, me) = (&shared.node.directory, shared.node.settings.broker_id);
+    let directory = &shared.node.directory;
+    let me = shared.node.settings.broker_id;
     // Only a listener that was reached has an entry, since brokers need no route to the clients' network.
     let mut failures: BTreeMap<Listener, u32> = BTreeMap::new();
     loop {
@@ -51,7 +52,8 @@ fn tally(
     degraded: &[Degradation],
 ) -> Vec<(BrokerId, bool)> {
     failures.retain(|listener, _| is_registered(listener));
-    let (mut reached, mut never_reached) = (BTreeMap::new(), Vec::new());
+    let mut reached = BTreeMap::new();
+    let mut never_reached = Vec::new();
     for (result, listener) in results {
         let count = match (result, failures.get(&listener)) {
             (Some(true), _) => 0,

@@ -17,7 +17,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Lists the folder of each empty partition that this broker leads, once and one at a time.
 pub(super) async fn run(shared: Arc<ServerState>) {
-    let (directory, mut checked) = (&shared.node.directory, BTreeSet::<TopicPartition>::new());
+    let directory = &shared.node.directory;
+    let mut checked = BTreeSet::<TopicPartition>::new();
     let mut lost = BTreeSet::<TopicPartition>::new();
     loop {
         tokio::time::sleep(INTERVAL).await;

@@ -99,7 +99,8 @@ impl DiscoveryState {
     }
 
     async fn greet(self: Rc<Self>, seeds: Vec<PeerAddress>) {
-        let (shared, tls) = (&self.shared, &self.tls);
+        let shared = &self.shared;
+        let tls = &self.tls;
         let directory = &shared.node.directory;
         let mut address_finder = AddressFinder::new(self.me.clone(), seeds);
         let greeting = &address_finder.discovery();

@@ -81,7 +81,9 @@ fn founders(config: &Config, identity: &Identity) -> Members {
 /// Fails if the broker was removed, or would wait forever for members that it cannot connect to.
 fn check_reach(config: &Config, entered: &JoinedDirectory, core: &MetadataCore) -> Result<(), StartError> {
     let image = core.image();
-    let (me, identity, path) = (own_id(&config.broker), entered.data_dir.identity(), config.absolute_data_dir());
+    let me = own_id(&config.broker);
+    let identity = entered.data_dir.identity();
+    let path = config.absolute_data_dir();
     if image.membership().has_removed(identity.directory_id) {
         return Err(StartError::Removed { path });
     }

@@ -123,7 +123,8 @@ impl Watched {
 
     /// Returns the errors of the files. `restart` is their meaning for a stop.
     fn report(&mut self, restart: Restart) -> Vec<String> {
-        let (now, changed) = (Clock::start().now().wall, self.tls.changed_stores(&mut self.digest));
+        let now = Clock::start().now().wall;
+        let changed = self.tls.changed_stores(&mut self.digest);
         let is_due = self.expiry.begin_report(now, changed.is_some());
         if let Some(results) = changed {
             self.errors.clear();

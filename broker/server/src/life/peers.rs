@@ -115,7 +115,8 @@ pub(crate) fn sockets(
     let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peers.queues, port) else {
         return Ok(None);
     };
-    let (me, identity) = (shared.me(), data_dir.identity());
+    let me = shared.me();
+    let identity = data_dir.identity();
     let contact = Contact { broker: me.key.broker, directory: me.key.directory, incarnation: me.incarnation, address };
     let founder = identity.joined.as_ref().map_or(DirectoryId(uuid::Uuid::nil()), |joined| joined.founder);
     let (inbound_connections, visiting) = tokio::sync::mpsc::channel(MAX_DISCOVERY_REQUESTS);

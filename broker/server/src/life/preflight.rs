@@ -26,7 +26,8 @@ pub fn faults(config: &Config) -> Vec<StartError> {
 /// # Errors
 /// When the certificate cannot be used.
 pub fn admin_tls(config: &Config) -> Result<Option<Arc<ServerTls>>, StartError> {
-    let (broker, protocol) = (&config.broker, config.admin_protocol);
+    let broker = &config.broker;
+    let protocol = config.admin_protocol;
     let has_tls = config.admin.or(config.registry).is_some() && protocol.has_tls();
     has_tls.then(|| ServerTls::load(broker, ADMIN_LISTENER_NAME, protocol)).transpose()
 }

@@ -106,7 +106,8 @@ fn awaited(directory: &Directory, me: BrokerId) -> Option<PendingRedundancy> {
 
 /// Whether the partition counts on this replica, and the replica is out of sync for no other cause than its absence.
 fn catches_up(directory: &Directory, view: &PartitionView, me: BrokerId) -> bool {
-    let (image, partition) = (directory.image(), view.partition);
+    let image = directory.image();
+    let partition = view.partition;
     let known = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
     let stays = known.is_some_and(|known| known.replicas.contains(&me) && known.target_replicas().contains(&me));
     let is_able = !view.is_full() && !view.waits_for_space() && view.readable_end() == Offset::MAX;
@@ -117,7 +118,8 @@ async fn warn_of_short_topics(shared: &ServerState) {
     let mut reminder = None;
     loop {
         tokio::time::sleep(TOPICS_INTERVAL).await;
-        let (now, short) = (shared.clock.instant(), short_topics(&shared.node.directory.image()));
+        let now = shared.clock.instant();
+        let short = short_topics(&shared.node.directory.image());
         if short.is_empty() {
             reminder = None;
         } else if reminder.get_or_insert_with(|| WarningTimer::new(now)).is_due(now) {

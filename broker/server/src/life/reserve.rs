@@ -22,7 +22,8 @@ pub(super) async fn keep(shared: Arc<ServerState>) {
         let counts = reserve.is_disk_full() || next_count <= now;
         if counts || reserve.needs_refill() {
             next_count = if counts { now.after(COUNT_INTERVAL) } else { next_count };
-            let (disk, directory) = (Arc::clone(&shared.storage.disk), Arc::clone(&shared.node.directory));
+            let disk = Arc::clone(&shared.storage.disk);
+            let directory = Arc::clone(&shared.node.directory);
             let (done, ended) = tokio::sync::oneshot::channel::<()>();
             let job = StorageJob::background("refill the reserve", move || {
                 let stored = counts.then(|| directory.log_sizes().values().sum());

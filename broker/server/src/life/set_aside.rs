@@ -64,7 +64,8 @@ pub(super) async fn on_disk<T: Send + 'static>(
     storage: &StorageState,
     read: impl FnOnce(&dyn Disk) -> T + Send + 'static,
 ) -> Option<T> {
-    let (disk, (done, result)) = (Arc::clone(&storage.disk), oneshot::channel());
+    let disk = Arc::clone(&storage.disk);
+    let (done, result) = oneshot::channel();
     storage.threads.run(StorageJob::new("list kept records", move || drop(done.send(read(&*disk))))).ok()?;
     result.await.ok()
 }

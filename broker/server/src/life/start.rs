@@ -154,7 +154,8 @@ impl JoinedBroker {
         filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
 
         let identity = peers::Identity::of(&data_dir, &wal);
-        let (bound, integrity) = (options.queue_capacity, Scrubber::new(node.settings.scrub_bytes_per_second));
+        let bound = options.queue_capacity;
+        let integrity = Scrubber::new(node.settings.scrub_bytes_per_second);
         let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
         let open_segments = OpenSegments::default().with_index_memory(config.broker.memory(Share::Indexes));
         let shared = ServerState::new(Parts {

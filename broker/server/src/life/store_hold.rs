@@ -60,8 +60,10 @@ pub(super) fn note_copy(config: &Config, data_dir: &DataDir) -> Result<bool, Sta
 
 /// Lets the broker change the store once neither its peers nor the store show an original.
 pub(super) async fn release(shared: Arc<ServerState>, hold: StoreHold, directory: DirectoryId, start: Instant) {
-    let (health, mut reminder) = (shared.node.directory.store(), WarningTimer::new(start));
-    let (mut watch, mut verdict) = (Watch::default(), Some(Verdict::Unknown));
+    let health = shared.node.directory.store();
+    let mut reminder = WarningTimer::new(start);
+    let mut watch = Watch::default();
+    let mut verdict = Some(Verdict::Unknown);
     let mut next_read = if hold.is_copy { start } else { start.after(READ_INTERVAL) };
     loop {
         let is_only_acceptor = shared.node.directory.image().is_only_acceptor(directory);
@@ -102,7 +104,8 @@ pub(super) async fn release(shared: Arc<ServerState>, hold: StoreHold, directory
 
 /// Reads `alive` once. Returns `None` if the cluster has none, as under an earlier release.
 async fn read(shared: &ServerState, watch: &mut Watch) -> Option<Verdict> {
-    let (image, is_verified) = (shared.node.directory.image(), shared.node.directory.store().is_verified());
+    let image = shared.node.directory.image();
+    let is_verified = shared.node.directory.store().is_verified();
     if image.cluster_id().is_empty() {
         return Some(Verdict::Unknown);
     }

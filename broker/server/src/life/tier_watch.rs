@@ -22,7 +22,8 @@ impl TierWatch {
                 tracing::info!("tiered storage works again");
             }
         } else if self.next_warning <= now {
-            (self.next_warning, self.has_warned) = (now.after(REMINDER), true);
+            self.next_warning = now.after(REMINDER);
+            self.has_warned = true;
             if let Some(cause) = problem {
                 tracing::warn!(cause, partitions = stalled.len(), lag_bytes, "uploads are stalled, so the disk grows");
             }

@@ -100,7 +100,9 @@ fn write(
     out: impl Fn(&[u8], &mut usize) -> io::Result<()>,
     report: impl Fn(u64),
 ) {
-    let (mut reported, mut torn, mut works) = (0, false, true);
+    let mut reported = 0;
+    let mut torn = false;
+    let mut works = true;
     for order in orders {
         match order {
             Order::Write(mut line) => {

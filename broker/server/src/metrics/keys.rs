@@ -13,12 +13,15 @@ super::rows! {
 
 /// Copies the current figures into the metrics.
 pub fn sample(front: &FrontState) {
-    let (image, mut bytes, mut fullest) = (front.directory.image(), 0.0, 0.0_f64);
+    let image = front.directory.image();
+    let mut bytes = 0.0;
+    let mut fullest = 0.0_f64;
     for topic in image.topics() {
         let Some(limit @ 1..) = topic.settings.conditional_bytes else { continue };
         let hosted = |number| front.directory.partition(&TopicPartition::new(topic.id, number));
         for used in (0..topic.partition_count()).filter_map(hosted).map(|view| view.key_bytes() as f64) {
-            (bytes, fullest) = (bytes + used, fullest.max(used / limit as f64));
+            bytes = bytes + used;
+            fullest = fullest.max(used / limit as f64);
         }
     }
     gauge!(BYTES).set(bytes);

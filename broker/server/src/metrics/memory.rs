@@ -30,7 +30,8 @@ super::rows! {
 
 /// Copies the current figures into the metrics.
 pub fn sample(memory: &ClientMemory) {
-    let (requests, responses) = (memory.requests(), memory.responses());
+    let requests = memory.requests();
+    let responses = memory.responses();
     gauge!(REQUESTS_ARRIVING_BYTES).set(gauge_value(requests.0));
     gauge!(REQUESTS_BYTES_BOUND).set(gauge_value(requests.1));
     gauge!(RESPONSES).set(gauge_value(responses.0));

@@ -57,7 +57,8 @@ impl QueueMeters {
 
     /// Adds the change in the statistics of one coordinator to the sums.
     pub(crate) fn report(&self, before: &GroupCoordinatorStats, after: &GroupCoordinatorStats) {
-        let (before, after) = (before.queues, after.queues);
+        let before = before.queues;
+        let after = after.queues;
         for (gauge, before, after) in [
             (&self.delayed, before.delayed, after.delayed),
             (&self.delayed_bytes, before.delayed_bytes, after.delayed_bytes),

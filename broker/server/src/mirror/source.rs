@@ -76,7 +76,8 @@ impl Source {
     }
 
     fn client(&self) -> Result<RawClient, ClientError> {
-        let (now, mut current) = (self.clock.instant(), self.current.borrow_mut());
+        let now = self.clock.instant();
+        let mut current = self.current.borrow_mut();
         if let Some(current) = current.as_ref().filter(|current| now.since(current.looked_at) < RELOAD_INTERVAL) {
             return current.client.clone();
         }

@@ -58,7 +58,9 @@ fn next_link(shared: &ServerState) -> Option<(Link, Source)> {
 
 /// Steps the mirror fetcher until the link leads elsewhere, or the broker is gone.
 async fn follow(shared: &Weak<ServerState>, link: &Link, source: &Rc<Source>) {
-    let (mut pending, mut effects, warming) = (FuturesUnordered::new(), Vec::new(), Arc::new(()));
+    let mut pending = FuturesUnordered::new();
+    let mut effects = Vec::new();
+    let warming = Arc::new(());
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

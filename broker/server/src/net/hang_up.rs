@@ -116,7 +116,8 @@ mod tests {
             client.set_read_timeout(Some(Duration::from_millis(200))).expect("set");
             (client, listener.accept().expect("accepted").0)
         };
-        let ((mut first, served), (mut second, gone)) = (connect(), connect());
+        let (mut first, served) = connect();
+        let (mut second, gone) = connect();
         let hang_up = all.add(&served).expect("taken");
         drop(all.add(&gone).expect("taken"));
         assert_eq!(all.streams.lock().len(), 1, "the dropped connection is removed");

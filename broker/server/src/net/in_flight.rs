@@ -96,7 +96,8 @@ impl UserBytes {
         }
         self.all.waits.fetch_add(1, Ordering::Relaxed);
         let granted = Rc::new(Cell::new(None));
-        let (slot, wake) = (Rc::clone(&granted), Rc::clone(&self.wake));
+        let slot = Rc::clone(&granted);
+        let wake = Rc::clone(&self.wake);
         let task = actix_rt::spawn(async move {
             slot.set(free.acquire_many_owned(bytes).await.ok());
             wake();
@@ -162,7 +163,9 @@ mod tests {
     #[test]
     fn the_connections_of_a_user_share_one_bound_and_take_turns() {
         actix_rt::System::new().block_on(async {
-            let (all, alice, woken) = (InFlight::new(100), Principal::user("alice"), Rc::new(Cell::new(0)));
+            let all = InFlight::new(100);
+            let alice = Principal::user("alice");
+            let woken = Rc::new(Cell::new(0));
             let [mut first, mut second, mut third, mut other] = [(); 4].map(|()| {
                 let woken = Rc::clone(&woken);
                 UserBytes::new(&all, move || woken.set(woken.get() + 1))

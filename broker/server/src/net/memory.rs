@@ -121,7 +121,8 @@ impl Accounts {
 
 impl ClientMemory {
     pub(crate) fn new(settings: &Settings, pools: &Pools) -> Arc<Self> {
-        let (requests, eighth) = (settings.queued_max_request_bytes, settings.queued_max_request_bytes / 8);
+        let requests = settings.queued_max_request_bytes;
+        let eighth = settings.queued_max_request_bytes / 8;
         let responses = settings.memory(Share::Responses);
         Arc::new(Self {
             main: QueuedPool::new(pools.get(Kind::Requests).sized(requests - 3 * eighth), NextWaiter::Oldest),
@@ -135,7 +136,8 @@ impl ClientMemory {
     }
 
     pub(super) fn accounts(&self, owner: &Owner) -> Accounts {
-        let (main, responses) = (self.main.account(owner), self.responses.account(owner));
+        let main = self.main.account(owner);
+        let responses = self.responses.account(owner);
         Accounts { main, responses, fetches: self.fetches.account(owner) }
     }
 
@@ -197,7 +199,8 @@ impl ClientMemory {
         let shortcut = async {
             let mut looks = LOOKS.into_iter();
             loop {
-                let (unread, pause) = (unread(), looks.next());
+                let unread = unread();
+                let pause = looks.next();
                 let is_complete = unread >= missing as u64;
                 if is_complete && bytes <= MAX_SMALL_REQUEST {
                     return self.small.account(main.owner()).reserve(bytes).await;
@@ -232,7 +235,8 @@ mod tests {
 
     #[test]
     fn a_client_is_behind_only_for_the_time_that_the_broker_has_waited() {
-        let (mut progress, at) = (Progress::default(), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
+        let mut progress = Progress::default();
+        let at = |seconds| Instant::ZERO.after(Duration::from_secs(seconds));
         assert!(!progress.is_behind(MinProgress::SLOW, at(100)));
         progress.add(64 << 10);
         assert!(!progress.is_behind(MinProgress::SLOW, at(115)));

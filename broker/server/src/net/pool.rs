@@ -65,7 +65,9 @@ impl Queue {
 /// The room that one owner leaves can be less than one request. So an owner with at most half of the pool may overdraw
 /// it. An overdrawn pool still serves an owner with any room, and one request of an administrator.
 pub(crate) fn fits(account: &Account, bytes: usize) -> bool {
-    let (size, held, room) = (account.pool().size(), account.held(), account.room());
+    let size = account.pool().size();
+    let held = account.held();
+    let room = account.room();
     let has_reserve = room > 0 || (held == 0 && account.owner().is_privileged());
     bytes <= room || (held <= size / 2 && (account.pool().used() <= size || (has_reserve && bytes <= size)))
 }
@@ -106,7 +108,8 @@ impl QueuedPool {
 
     /// Runs `change` under the lock, and serves the waiters that fit afterwards.
     fn change(self: &Arc<Self>, change: impl FnOnce(&mut Queues)) {
-        let (mut queues, mut served) = (self.queues.lock(), Vec::new());
+        let mut queues = self.queues.lock();
+        let mut served = Vec::new();
         change(&mut queues);
         while let Some(at) = queues.in_turn.iter().position(|queue| queue.next().is_some())
             && let Some(mut queue) = queues.in_turn.remove(at)
@@ -162,7 +165,8 @@ impl QueuedAccount {
 
     /// Reserves memory, if that overtakes no waiter of the same owner.
     pub(super) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let (queues, account) = (self.all.queues.lock(), &self.account);
+        let queues = self.all.queues.lock();
+        let account = &self.account;
         (queues.position(account).is_none() && fits(account, bytes)).then(|| self.all.take(account, bytes))
     }
 
@@ -201,7 +205,8 @@ impl Reservation {
 
     /// Whether a waiter needs this memory. A modest owner is not to blame for the waiters of other owners.
     pub(super) fn is_awaited(&self) -> bool {
-        let (queues, account) = (self.all.queues.lock(), self.charge.account());
+        let queues = self.all.queues.lock();
+        let account = self.charge.account();
         !queues.in_turn.is_empty() && (crowds(account) || queues.position(account).is_some())
     }
 }
@@ -241,7 +246,8 @@ mod tests {
         for bytes in [87, 1_000] {
             let red = lone(NextWaiter::Oldest);
             let [blue, broker] = [Owner::User("blue".into()), Owner::Broker].map(|owner| red.all.account(&owner));
-            let (held, mut waiter) = (red.try_reserve(bytes).unwrap(), Box::pin(red.reserve(1)));
+            let held = red.try_reserve(bytes).unwrap();
+            let mut waiter = Box::pin(red.reserve(1));
             assert!((&mut waiter).now_or_never().is_none() && held.is_awaited());
             assert!(!blue.try_reserve(1).unwrap().is_awaited());
             let large = blue.reserve(40).now_or_never().flatten();

@@ -141,8 +141,10 @@ impl Records {
     pub(crate) fn new(connection: UnbufferedServerConnection) -> Result<Self, RecordError> {
         let (secrets, schedule) = connection.dangerous_into_kernel_connection().map_err(|_| RecordError::Keys)?;
         let is_13 = schedule.protocol_version() == ProtocolVersion::TLSv1_3;
-        let (incoming, outgoing) = (Cipher::new(secrets.rx, is_13)?, Cipher::new(secrets.tx, is_13)?);
-        let (message, credit) = (Vec::new(), MAX_CREDIT);
+        let incoming = Cipher::new(secrets.rx, is_13)?;
+        let outgoing = Cipher::new(secrets.tx, is_13)?;
+        let message = Vec::new();
+        let credit = MAX_CREDIT;
         Ok(Self { schedule, incoming, outgoing, message, owes_update: false, credit, end: None })
     }
 
@@ -154,7 +156,8 @@ impl Records {
     /// Decrypts the complete records in `buffer`, and leaves their data at its front. Returns the length of that data
     /// and the length of those records.
     pub(crate) fn open(&mut self, buffer: &mut [u8]) -> (usize, usize) {
-        let (mut plain, mut consumed) = (0, 0);
+        let mut plain = 0;
+        let mut consumed = 0;
         while let Some(length) = record_length(&buffer[consumed..]).filter(|_| self.end.is_none()) {
             let opened = match buffer.get_mut(plain..consumed + length) {
                 _ if length > MAX_RECORD => Err(RecordError::TooLarge),

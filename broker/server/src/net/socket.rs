@@ -212,7 +212,8 @@ impl Socket {
 
     /// Reads the next frame, in a turn that should end at `turn_end`.
     pub(crate) fn receive(self: &Rc<Self>, turn_end: Instant) -> ReadOutcome {
-        let (mut reader, mut reserved) = (self.reader.borrow_mut(), self.reserved.borrow_mut());
+        let mut reader = self.reader.borrow_mut();
+        let mut reserved = self.reserved.borrow_mut();
         let mut tls = self.tls.get().map(|tls| tls.borrow_mut());
         if self.has_left.get() {
             return ReadOutcome::Ended;
@@ -316,14 +317,17 @@ impl Socket {
                 return Ok(sent);
             }
         }
-        let (mut slices, mut count, mut room) = ([IoSlice::new(&[]); CHUNKS_PER_WRITE], 0, WRITE_SIZE);
+        let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
+        let mut count = 0;
+        let mut room = WRITE_SIZE;
         for (chunk, slice) in out.iter().zip(&mut slices) {
             if room == 0 || (count > 0 && chunk.len() >= LARGE_CHUNK) {
                 break;
             }
             let length = chunk.len().min(room);
             *slice = IoSlice::new(&chunk[..length]);
-            (count, room) = (count + 1, room - length);
+            count = count + 1;
+            room = room - length;
         }
         self.stream.try_write_vectored(&slices[..count])
     }

@@ -138,8 +138,10 @@ impl UnauthenticatedConnections {
         connections: [usize; 2],
     ) -> (UnauthenticatedGuard, Eviction) {
         let [total, per_address] = connections.map(|limit| MIN_SHARE.max(limit / 2));
-        let (total, per_address) = (self.total.min(total), self.per_address.min(per_address));
-        let (address, mut table) = (address.to_canonical(), self.table.lock());
+        let total = self.total.min(total);
+        let per_address = self.per_address.min(per_address);
+        let address = address.to_canonical();
+        let mut table = self.table.lock();
         let same = table.by_address.get(&address).filter(|keys| keys.len() >= per_address);
         if let Some(&oldest) = same.and_then(BTreeSet::first) {
             table.dismiss(oldest, Limit::PerAddress);
@@ -269,11 +271,13 @@ mod tests {
 
     #[test]
     fn a_random_walk_keeps_the_bounds_and_counts_exactly_the_live_unauthenticated_clients() {
-        let (all, mut live) = (unauthenticated_clients(20, 6), Vec::<(UnauthenticatedGuard, Eviction, u8)>::new());
+        let all = unauthenticated_clients(20, 6);
+        let mut live = Vec::<(UnauthenticatedGuard, Eviction, u8)>::new();
         let mut numbers = millrace_types::Random::new(7);
         let mut random = |below| numbers.below(below);
         for _ in 0..5_000 {
-            let (at, last) = (random(live.len().max(1)), u8::try_from(random(5)).unwrap());
+            let at = random(live.len().max(1));
+            let last = u8::try_from(random(5)).unwrap();
             match (random(5), live.get_mut(at)) {
                 (0, Some(_)) => drop(live.swap_remove(at)),
                 (1, Some(one)) => one.0.progress(),

@@ -158,7 +158,8 @@ impl Material {
     }
 
     fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Self> {
-        let (modulus, exponent) = (significant(modulus), significant(exponent));
+        let modulus = significant(modulus);
+        let exponent = significant(exponent);
         (modulus.len() >= MIN_MODULUS).then_some(Self::Rsa { modulus, exponent })
     }
 }

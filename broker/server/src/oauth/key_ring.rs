@@ -56,7 +56,8 @@ impl KnownKeys {
     }
 
     pub(super) fn finish_read(&mut self, keys: Vec<Key>) {
-        (self.keys, self.succeeded) = (keys, self.begun);
+        self.keys = keys;
+        self.succeeded = self.begun;
     }
 
     /// Returns the keys that may have signed a token with this `kid`. The field is optional in tokens and in keys
@@ -94,7 +95,8 @@ impl KeyRing {
         if is_file {
             reader.read()?;
         }
-        let ((wanted, requests), (alive, ended)) = (mpsc::sync_channel(1), mpsc::sync_channel(0));
+        let (wanted, requests) = mpsc::sync_channel(1);
+        let (alive, ended) = mpsc::sync_channel(0);
         let ring = Self { known: Arc::clone(&reader.known), wanted, _alive: alive };
         let first = if is_file { refresh } else { Duration::ZERO };
         let follow = move || reader.follow(first, refresh, &requests, &ended);
@@ -140,7 +142,8 @@ impl Reader {
             };
             wait = refresh;
             if let Err(error) = self.read() {
-                let (listener, keys_in_use) = (&self.listener, self.known.lock().keys.len());
+                let listener = &self.listener;
+                let keys_in_use = self.known.lock().keys.len();
                 tracing::warn!(listener, %error, keys_in_use, "cannot read the JWKS; the broker retries");
                 wait = if is_requested { Duration::ZERO } else { PAUSE.min(refresh) };
             }
@@ -194,7 +197,8 @@ mod tests {
         let error = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub").err();
         publish(issue(None, None).0);
         for id in [None, Some("new"), None] {
-            let ((key, token), unauthenticated_client) = (issue(None, id), issue(None, id.map(|_| "other")).1);
+            let (key, token) = issue(None, id);
+            let unauthenticated_client = issue(None, id.map(|_| "other")).1;
             for early in [&token, &unauthenticated_client, &token] {
                 assert_eq!(error(early), Some(TokenError::KeyUnavailable), "{id:?}");
             }

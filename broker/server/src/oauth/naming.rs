@@ -65,7 +65,9 @@ mod tests {
 
     #[test]
     fn names_and_groups_follow_the_settings() {
-        let (fallback_claim, prefix, groups_claim) = (Some("azp".into()), "sso-".into(), "a.b".into());
+        let fallback_claim = Some("azp".into());
+        let prefix = "sso-".into();
+        let groups_claim = "a.b".into();
         let naming = Naming { fallback_claim, prefix, groups_claim, takes_id_tokens: false };
         let user = |payload: Value| naming.complete(Claims::default(), &payload).map(|claims| claims.subject);
         assert_eq!(user(json!({"azp": "app"})), Ok(Some("sso-app".to_owned())));

@@ -38,7 +38,8 @@ fn encoded(value: &Value) -> String {
 
 #[test]
 fn each_algorithm_accepts_its_token_and_no_changed_one() {
-    let (signed, keys) = (signed(), keys(&signed()));
+    let keys = keys(&signed());
+    let signed = signed();
     let expected = Claims {
         subject: Some("alice".to_owned()),
         groups: Vec::new(),
@@ -121,8 +122,10 @@ fn keys_are_read_as_issuers_write_them() {
 
 /// Returns a new key that has only a certificate, and a token of that key. Either may have a `kid`.
 pub(super) fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, String) {
-    let (key, random) = (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), SystemRandom::new());
-    let (certificate, der) = (rcgen::CertificateParams::default().self_signed(&key).unwrap(), key.serialize_der());
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let random = SystemRandom::new();
+    let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+    let der = key.serialize_der();
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
     let signed = format!("{}.e30", encoded(&json!({"alg": "ES256", "kid": of_token})));
     let signature = URL_SAFE_NO_PAD.encode(pair.sign(&random, signed.as_bytes()).unwrap());
@@ -131,7 +134,8 @@ pub(super) fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, Str
 
 #[test]
 fn tokens_and_keys_need_no_id() {
-    let (one, other) = (Some("one"), Some("other"));
+    let one = Some("one");
+    let other = Some("other");
     for (of_key, of_token, is_accepted) in
         [(one, None, true), (None, None, true), (None, other, true), (one, one, true), (other, one, false)]
     {

@@ -72,7 +72,8 @@ impl LocalClient {
     /// Sends an encoded request without a length prefix. Returns the encoded response with one, or `None` if the broker
     /// refuses the request.
     pub(super) async fn exchange(&self, requester: &Requester, frame: Bytes) -> Option<Frame> {
-        let (requester, (reply, response)) = (requester.clone(), oneshot::channel());
+        let requester = requester.clone();
+        let (reply, response) = oneshot::channel();
         let _permit = self.permits.acquire().await.ok()?;
         let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.arbiters.placement.arbiters();
         self.shared.arbiters.inbox(arbiter).send(ArbiterMessage::Local(LocalRequest { requester, frame, reply }));

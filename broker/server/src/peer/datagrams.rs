@@ -125,7 +125,8 @@ impl Datagrams {
 
     /// The address of a broker; `None` until its host name has been looked up.
     fn resolve(&self, io: &Io, broker: BrokerId) -> Option<SocketAddr> {
-        let (address, now) = (io.address_of(broker)?, io.common.clock.instant());
+        let address = io.address_of(broker)?;
+        let now = io.common.clock.instant();
         if let Ok(ip) = address.host().parse() {
             return target(self.local, &[SocketAddr::new(ip, address.port())]);
         }
@@ -156,7 +157,8 @@ impl Datagrams {
 
     fn deliver(&self, io: &Io, datagram: &[u8], from: SocketAddr) {
         let Some((tag, keyless)) = self.cluster(io).filter(|_| !io.common.is_mute()) else { return };
-        let (keys, mode) = (io.peer_acceptor.tls.keys(), io.peer_acceptor.tls.mode());
+        let keys = io.peer_acceptor.tls.keys();
+        let mode = io.peer_acceptor.tls.mode();
         let ring = keys.as_ref().unwrap_or(keyless);
         let opened = match ring.open(*tag, datagram) {
             Err(DatagramError::Key) if keys.is_some() && mode.accepts_plain() => keyless.open(*tag, datagram),
@@ -179,8 +181,9 @@ impl Datagrams {
 
     /// Passes on the payload of an authentic datagram if it is new. The error is the reason for the metric.
     fn admit(&self, io: &Io, datagram: &[u8], payload: Vec<u8>) -> Result<(), &'static str> {
-        let (image, nonce, writer) =
-            (io.common.directory.image(), nonce_of(datagram).ok_or("format")?, sender_of(&payload));
+        let image = io.common.directory.image();
+        let nonce = nonce_of(datagram).ok_or("format")?;
+        let writer = sender_of(&payload);
         let registered = |broker| {
             Some(Process { broker, start: image.start_of(broker)?, incarnation: image.broker(broker)?.incarnation })
         };
@@ -242,7 +245,8 @@ mod tests {
     #[test]
     fn a_target_is_of_a_family_that_the_socket_reaches() {
         let parse = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        let (four, six) = (parse("127.0.0.1:1"), parse("[::1]:1"));
+        let four = parse("127.0.0.1:1");
+        let six = parse("[::1]:1");
         assert_eq!(target(four, &[six, four]), Some(four));
         assert_eq!(target(parse("0.0.0.0:1"), &[six]), None);
         assert_eq!(target(six, &[four]), None);

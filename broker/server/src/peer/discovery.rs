@@ -77,7 +77,8 @@ pub(crate) async fn discovery(tls: &PeerTls, to: &PeerAddress, discovery: &Disco
     let mut addresses: Vec<SocketAddr> = found.map_err(|error| error.to_string())?.collect();
     addresses.sort();
     let results = join_all(addresses.iter().take(MAX_ADDRESSES).map(|address| call(tls, *address, discovery))).await;
-    let (mut answers, mut failure) = (Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut failure = None;
     for result in results {
         match result {
             Ok(answer) => answers.push(answer),

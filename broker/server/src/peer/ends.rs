@@ -67,8 +67,9 @@ mod tests {
         }
         assert!(ends.take_closed().is_empty());
         let mut pairs = pairs.into_iter();
-        let ((mut first, served), (second, _served), _third) =
-            (pairs.next().expect("one"), pairs.next().expect("one"), pairs.next());
+        let (mut first, served) = pairs.next().expect("one");
+        let (second, _served) = pairs.next().expect("one");
+        let _third = pairs.next();
         first.write_all(b"unread").expect("written");
         drop(first);
         ends.remove(2);

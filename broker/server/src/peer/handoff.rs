@@ -302,7 +302,8 @@ mod tests {
     #[test]
     fn a_write_without_room_gives_its_connection_up() {
         let queues = SocketQueue::new(1);
-        let (queue, [first, second]) = (queues.of_thread(CONTROL_THREAD), [1, 2].map(|n| queues.link_id(0, n)));
+        let queue = queues.of_thread(CONTROL_THREAD);
+        let [first, second] = [1, 2].map(|n| queues.link_id(0, n));
         queues.send(&mut (0..SOCKET_QUEUE_BOUND).map(|_| write(first)).collect());
         queues.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), channel: 0, attempt: 1 }, write(second)]);
         let mut taken = Batch::default();
@@ -362,7 +363,9 @@ mod tests {
 
     #[test]
     fn datagrams_beyond_the_bound_are_dropped() {
-        let (queue, arrivals, mut taken) = (SocketQueue::new(1), SocketEventQueue::new(Inbox::new()), Batch::default());
+        let queue = SocketQueue::new(1);
+        let arrivals = SocketEventQueue::new(Inbox::new());
+        let mut taken = Batch::default();
         for count in 1..=DATAGRAM_BOUND + 1 {
             queue.send_datagram(BrokerId(2), Bytes::new());
             assert_eq!(arrivals.push_datagram(Bytes::new()), count <= DATAGRAM_BOUND);

@@ -21,7 +21,8 @@ impl Handshakes {
     /// Starts the thread. It only polls the handshakes: their sockets stay registered with the caller's runtime.
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().build()?;
-        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
         crate::metrics::spawn("handshakes", move || drop(runtime.block_on(stopped)))?;
         Ok(Self { thread: Some((handle, stop)) })
     }

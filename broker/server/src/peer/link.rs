@@ -203,7 +203,8 @@ impl Link {
 
     /// Moves only a few queued frames into `chunks` at a time, so that a keepalive can be sent in between.
     fn next_chunks(&self, chunks: &mut VecDeque<Bytes>) {
-        let (mut out, mut bytes) = (self.out.borrow_mut(), 0);
+        let mut out = self.out.borrow_mut();
+        let mut bytes = 0;
         while let Some(frame) = out.front().filter(|frame| bytes == 0 || bytes + frame.len() <= KEEPALIVE_BYTES) {
             bytes += frame.len();
             chunks.extend(out.pop_front().into_iter().flat_map(Frame::into_chunks));
@@ -249,10 +250,13 @@ impl Link {
         let mut turn = TurnBudget::default();
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
-        let (mut tick, mut unreported, mut due) = (0, 0, false);
+        let mut tick = 0;
+        let mut unreported = 0;
+        let mut due = false;
         loop {
             if let (None, Some(every)) = (&beat, self.keepalive.get()) {
-                (beat, due) = (Some(beats(common.clock, every)), true);
+                beat = Some(beats(common.clock, every));
+                due = true;
             }
             let mut is_due = || beat.as_mut().is_some_and(|beat| beat.tick().now_or_never().is_some());
             if std::mem::take(&mut due) || is_due() {
@@ -316,7 +320,8 @@ async fn next_beat(beat: &mut Option<Interval>) {
 /// Returns the keepalive timer. Its ticks are aligned across connections, so an idle broker wakes once for all of them.
 /// Missed ticks are skipped.
 fn beats(clock: Clock, every: Duration) -> Interval {
-    let (now, period) = (clock.instant().as_micros(), u64::try_from(every.as_micros()).unwrap_or(u64::MAX).max(1));
+    let now = clock.instant().as_micros();
+    let period = u64::try_from(every.as_micros()).unwrap_or(u64::MAX).max(1);
     let mut timer = interval(every);
     timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
     timer.reset_after(Duration::from_micros(period - now % period));

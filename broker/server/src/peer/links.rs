@@ -63,7 +63,8 @@ impl Links {
 
     /// Serves a new connection. The sessions actor learns of it only now, so no effect can arrive before it.
     pub(super) fn open(self: &Rc<Self>, OpenedConnection { id, broker, stream, event, permit }: OpenedConnection) {
-        let (link, links) = (Link::new(id, broker), Rc::clone(self));
+        let link = Link::new(id, broker);
+        let links = Rc::clone(self);
         self.links.borrow_mut().insert(id, Rc::clone(&link));
         self.common.meters.connections.increment(1);
         self.common.arrivals.push(event);

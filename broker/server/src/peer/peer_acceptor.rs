@@ -87,7 +87,8 @@ impl PeerAcceptor {
 
     /// Returns the connection with its first frame. Returns `None` if it was closed, which is counted and logged.
     pub(crate) async fn receive(&self, stream: TcpStream, from: SocketAddr) -> Option<InboundConnection> {
-        let (from, (channel, displaced)) = (from.ip().to_canonical(), oneshot::channel());
+        let from = from.ip().to_canonical();
+        let (channel, displaced) = oneshot::channel();
         let _place = PendingGuard::new(self, from, channel);
         let received = tokio::select! {
             biased;
@@ -107,7 +108,8 @@ impl PeerAcceptor {
 
     async fn first_frame(&self, stream: TcpStream) -> Result<(PeerStream, Bytes), Refusal> {
         prepare(&stream)?;
-        let (mode, mut first_byte) = (self.tls.mode(), [0]);
+        let mode = self.tls.mode();
+        let mut first_byte = [0];
         stream.peek(&mut first_byte).await?;
         let mut stream = match first_byte {
             [TLS_HANDSHAKE] if !mode.accepts_secured() => return Err(Refusal::Reported(UNEXPECTED_TLS)),

@@ -67,9 +67,12 @@ impl PeerThreads {
         parts.listener.set_nonblocking(true)?;
         let is_secured = parts.common.tls.mode().accepts_secured();
         let handshakes = if is_secured { Handshakes::start()? } else { Handshakes::default() };
-        let (queue, mut threads) = (Arc::clone(&parts.queue), Vec::new());
+        let queue = Arc::clone(&parts.queue);
+        let mut threads = Vec::new();
         for number in 1..=queue.record_threads() {
-            let (queue, common, arbiters) = (Arc::clone(&queue), parts.common.clone(), parts.arbiters);
+            let queue = Arc::clone(&queue);
+            let common = parts.common.clone();
+            let arbiters = parts.arbiters;
             threads.push(spawn(format!("peers-{number}"), 1, async move || {
                 let links = Links::new(common, Some(arbiters + number - 1));
                 links.serve(queue.of_thread(number), |_| {}).await;

@@ -27,7 +27,8 @@ impl RemoteStore for Hanging {
 }
 
 fn hanging(timeout: Duration) -> (StoreThreads, Receiver<()>, Sender<()>) {
-    let ((start, started), (hold, held)) = (bounded(99), bounded(0));
+    let (start, started) = bounded(99);
+    let (hold, held) = bounded(0);
     (
         StoreThreads::new(Some(Arc::new(Hanging(start, held))), timeout, Duration::from_millis(500), Clock::start()),
         started,
@@ -43,7 +44,8 @@ fn call(lane: Lane, outcomes: &Sender<Outcome>, next: Vec<Call>) -> Call {
 
 #[test]
 fn a_hung_lane_is_bounded_and_holds_up_neither_other_lanes_nor_the_stop() {
-    let ((threads, started, _hold), (sender, outcomes)) = (hanging(TIMEOUT * 10), bounded(9));
+    let (threads, started, _hold) = hanging(TIMEOUT * 10);
+    let (sender, outcomes) = bounded(9);
     for _ in 0..4 {
         threads.call(call(Lane::Upload, &sender, vec![]));
         started.recv_timeout(TIMEOUT).unwrap();
@@ -60,14 +62,16 @@ fn a_hung_lane_is_bounded_and_holds_up_neither_other_lanes_nor_the_stop() {
 
 #[test]
 fn hung_calls_and_those_behind_them_fail_at_their_deadline() {
-    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(Duration::from_millis(20)), bounded(9));
+    let (threads, _started, _hold) = hanging(Duration::from_millis(20));
+    let (sender, outcomes) = bounded(9);
     (0..6).for_each(|_| threads.call(call(Lane::Upload, &sender, vec![])));
     (0..6).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Err(millrace_stores::timed_out()))));
 }
 
 #[test]
 fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
-    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(TIMEOUT * 10), bounded(BOUND));
+    let (threads, _started, _hold) = hanging(TIMEOUT * 10);
+    let (sender, outcomes) = bounded(BOUND);
     threads.hold_changes();
     threads.call(Call { request: Request::Get("a".into(), None), ..call(Lane::Read, &sender, vec![]) });
     assert_eq!((outcomes.recv_timeout(TIMEOUT), threads.has_held_changes()), (Ok(Ok(Response::Done)), false));
@@ -83,7 +87,8 @@ fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
 
 #[test]
 fn the_threads_of_a_burst_end_although_single_calls_keep_arriving() {
-    let ((threads, started, hold), (sender, outcomes)) = (hanging(TIMEOUT), bounded(9));
+    let (threads, started, hold) = hanging(TIMEOUT);
+    let (sender, outcomes) = bounded(9);
     for _ in 0..4 {
         threads.call(call(Lane::Upload, &sender, vec![]));
         started.recv_timeout(TIMEOUT).unwrap();
@@ -100,8 +105,10 @@ fn the_threads_of_a_burst_end_although_single_calls_keep_arriving() {
 
 #[test]
 fn a_backlog_does_not_expire_while_the_store_answers() {
-    let (mut queue, (sender, _)) = (Queue::default(), bounded(0));
-    let (at, timeout) = (Instant::from_micros, Duration::from_micros(10));
+    let mut queue = Queue::default();
+    let (sender, _) = bounded(0);
+    let at = Instant::from_micros;
+    let timeout = Duration::from_micros(10);
     (0..2).for_each(|_| queue.push(at(0), call(Lane::Read, &sender, vec![])));
     let (ticket, ..) = queue.begin(at(0), timeout).unwrap();
     assert!(queue.end(at(9), ticket, &Ok(Response::Done)).is_some());
@@ -110,7 +117,8 @@ fn a_backlog_does_not_expire_while_the_store_answers() {
 
 #[test]
 fn a_broker_without_a_store_refuses_calls() {
-    let (threads, (sender, outcomes)) = (StoreThreads::open(None, None, Clock::start()).unwrap(), bounded(1));
+    let threads = StoreThreads::open(None, None, Clock::start()).unwrap();
+    let (sender, outcomes) = bounded(1);
     threads.call(call(Lane::Control, &sender, vec![]));
     assert_eq!(outcomes.recv_timeout(TIMEOUT).unwrap().unwrap_err().failure, Failure::Refused);
 }

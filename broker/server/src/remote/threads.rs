@@ -166,7 +166,8 @@ impl Shared {
             meters::spawn("store-watch", move || shared.watch())?;
             state.has_watch = true;
         }
-        let ((name, most), queue) = (LANES[lane], &state.queues[lane]);
+        let (name, most) = LANES[lane];
+        let queue = &state.queues[lane];
         let needed = most.min(queue.waiting() + queue.running() + 1);
         if state.threads[lane] <= needed {
             state.all_needed_at[lane] = self.clock.instant();

@@ -72,7 +72,8 @@ impl ClientState {
 
     /// Charges a connection to `owner`. As in Kafka, clients without a login may take all of `max.connections`.
     pub(crate) fn take_place(&self, settings: &Settings, owner: &Owner) -> Result<Charge, Full> {
-        let (account, size) = (self.places.account(owner), self.places.size());
+        let account = self.places.account(owner);
+        let size = self.places.size();
         match owner {
             Owner::Address(_) if size == settings.limits.max_connections() => Ok(account.charge(1)),
             Owner::Broker => Ok(account.charge(1)),

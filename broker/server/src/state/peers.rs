@@ -39,7 +39,8 @@ impl PeerState {
         arbiters: &ArbiterState,
         [windows, calls]: [usize; 2],
     ) -> Self {
-        let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
+        let placement = arbiters.placement;
+        let inbox = arbiters.inbox(arbiters.placement.sessions());
         let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), SocketEventQueue::new(Arc::clone(inbox)));
         let queues = tls.is_some().then(queues);
         Self {

@@ -209,7 +209,8 @@ impl ServerState {
     /// A broker that is still joining does not count, so adding a broker never makes the existing ones fail their
     /// readiness check. Nor do the lost brokers of a forced log, as long as its acceptors have a majority.
     pub(crate) fn without_majority(&self) -> Option<String> {
-        let (image, report) = (self.node.directory.image(), self.peers.report());
+        let image = self.node.directory.image();
+        let report = self.peers.report();
         let is_up = |id: BrokerId| id == self.node.settings.broker_id || self.node.directory.is_reachable(id);
         let voting = image.acceptors().iter().filter(|acceptor| is_up(acceptor.broker)).count();
         if image.generation() > 0 && 2 * voting > image.acceptors().len() {
@@ -220,8 +221,8 @@ impl ServerState {
         let counts = |id: BrokerId| image.cluster_id().is_empty() || image.broker(id).is_some() || is_listed(id);
         let others = report.sessions.iter().filter(|(id, _)| counts(*id));
         let brokers = others.clone().count() + 1;
-        let (reachable, majority) =
-            (others.filter(|(_, status)| status.session.is_some()).count() + 1, brokers / 2 + 1);
+        let reachable = others.filter(|(_, status)| status.session.is_some()).count() + 1;
+        let majority = brokers / 2 + 1;
         (reachable < majority).then(|| {
             format!(
                 "{reachable} of {brokers} brokers are reachable, including this one, and a majority needs {majority}"

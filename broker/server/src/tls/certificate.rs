@@ -41,7 +41,8 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
 /// alternative names, sorted, as `DNS:localhost,DNS:shop`. Kafka gives all such clients the same empty name. The prefix
 /// and the escapes keep this name from being equal to a subject, or matching a mapping rule for one.
 pub(super) fn client_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (subject, fields) = (subject(certificate)?, parse(certificate)?);
+    let subject = subject(certificate)?;
+    let fields = parse(certificate)?;
     if !subject.is_empty() {
         return Some(subject);
     }
@@ -88,7 +89,8 @@ pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<Timestamp> {
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let (id, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+    let id = attribute.attr_type().to_id_string();
+    let value = attribute.attr_value();
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
     if let (Some(keyword), Some(text)) = (keyword, text(value)) {
         return Some(format!("{keyword}={}", escaped(&text)));
@@ -168,7 +170,8 @@ mod tests {
             (IsCa::Ca(BasicConstraints::Unconstrained), Vec::new(), false),
         ] {
             let mut parameters = CertificateParams::new(vec!["root".to_owned()]).unwrap();
-            (parameters.is_ca, parameters.key_usages) = (is_ca, key_usages);
+            parameters.is_ca = is_ca;
+            parameters.key_usages = key_usages;
             let root = parameters.self_signed(&KeyPair::generate().unwrap()).unwrap();
             assert_eq!(is_unmarked_root(root.der()), expected);
         }

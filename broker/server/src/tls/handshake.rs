@@ -174,7 +174,8 @@ pub(crate) async fn accept(
     workers: &Workers,
     unauthenticated_client: &mut UnauthenticatedGuard,
 ) -> Result<Option<TlsSession>, Failure> {
-    let (mut handshake, mut received) = (Box::new(Handshake::new(tls.current())?), 0);
+    let mut handshake = Box::new(Handshake::new(tls.current())?);
+    let mut received = 0;
     while !handshake.is_complete() {
         while handshake.next_end().is_none() && !handshake.is_oversized() {
             match read(stream, &mut handshake.incoming).await {
@@ -214,7 +215,8 @@ pub(crate) async fn accept(
 pub(crate) async fn linger(stream: &TcpStream) {
     let discard = async {
         SockRef::from(stream).shutdown(Shutdown::Write)?;
-        let (mut buffer, mut discarded) = (Vec::new(), 0);
+        let mut buffer = Vec::new();
+        let mut discarded = 0;
         while discarded < MAX_RECEIVED && read(stream, &mut buffer).await? > 0 {
             discarded += buffer.len();
             buffer.clear();

@@ -47,7 +47,8 @@ impl Keystores {
 /// Parses the certificates of the first text and the private key of the last one, which may be the same text.
 pub(super) fn pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
     let (Some(first), Some(last)) = (texts.first(), texts.last()) else { return Err("there is no keystore".into()) };
-    let (chain_name, key_name) = (first.source.name(), last.source.name());
+    let chain_name = first.source.name();
+    let key_name = last.source.name();
     let (chain, key) = first.chain_and_key(last)?;
     certificates::pair(chain, &key).map_err(|error| match error {
         PairError::UnsupportedKey => format!("{key_name}: {error}"),

@@ -45,7 +45,8 @@ enum Rule {
 impl Rules {
     /// Parses the rules. The error names the first rule that is malformed, or whose pattern cannot be used.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (mut rules, mut rest) = (Vec::new(), text);
+        let mut rules = Vec::new();
+        let mut rest = text;
         loop {
             rest = rest.trim_start_matches(|letter: char| letter == ',' || letter.is_whitespace());
             if rest.is_empty() {
@@ -88,7 +89,8 @@ impl Rule {
             let unusable = |reason: String| format!("the pattern `{pattern}` cannot be used: {reason}");
             let translated = from_java(pattern).map_err(unusable)?;
             let compile = |pattern: &str| Regex::new(pattern).map_err(|error| unusable(error.to_string()));
-            let (pattern, whole) = (compile(&translated)?, compile(&format!(r"\A(?:{translated})\z"))?);
+            let pattern = compile(&translated)?;
+            let whole = compile(&format!(r"\A(?:{translated})\z"))?;
             (Self::Replace { whole, pattern, replacement: replacement.to_owned(), case }, rest)
         };
         let rest = rest.trim_start();
@@ -103,7 +105,9 @@ impl Rule {
         }
         // Kafka replaces every match, as Java's `replaceAll` does. Unlike `Regex::replace_all`, that includes an empty
         // match right after another match. So `RULE:.*/x/` gives `xx`.
-        let (mut name, mut copied, mut next) = (String::new(), 0, Some(0));
+        let mut name = String::new();
+        let mut copied = 0;
+        let mut next = Some(0);
         while let Some(groups) = next.and_then(|at| pattern.captures_at(subject, at)) {
             let found = groups.get(0)?;
             name.push_str(subject.get(copied..found.start())?);
@@ -131,8 +135,10 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 /// Handles the parts of Java's syntax that `regex_lite` would accept with another meaning. It refuses the other parts
 /// that it lacks, such as look-around.
 fn from_java(pattern: &str) -> Result<String, String> {
-    let (mut translated, mut letters) = (String::new(), pattern.chars());
-    let (mut in_class, mut after_quantifier) = (false, false);
+    let mut translated = String::new();
+    let mut letters = pattern.chars();
+    let mut in_class = false;
+    let mut after_quantifier = false;
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => match letters.next() {

@@ -53,7 +53,8 @@ impl Folder {
     }
 
     fn listener(&self, keystore: &str, truststore: &str, version: &str) -> Result<Arc<ServerTls>, String> {
-        let (keystore, truststore) = (self.path(keystore), self.path(truststore));
+        let keystore = self.path(keystore);
+        let truststore = self.path(truststore);
         let stores = [("ssl.keystore.location", keystore.as_str()), ("ssl.truststore.location", &truststore)];
         load(Ssl, &[stores, [("ssl.client.auth", "required"), ("ssl.enabled.protocols", version)]].concat())
     }
@@ -82,7 +83,8 @@ impl Folder {
             let mut server = ServerConnection::new(listener.current()).unwrap();
             let mut client = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap()).unwrap();
             while client.is_handshaking() {
-                let (mut up, mut down) = (Vec::new(), Vec::new());
+                let mut up = Vec::new();
+                let mut down = Vec::new();
                 while client.write_tls(&mut up).unwrap() > 0 {}
                 server.read_tls(&mut up.as_slice()).unwrap();
                 server.process_new_packets().unwrap();
@@ -227,7 +229,8 @@ fn a_key_without_its_public_half_is_used_as_java_exports_it() {
 #[test]
 fn the_command_in_an_error_writes_a_new_file_that_works() {
     let Some(folder) = Folder::with("") else { return };
-    let (secret, with_password) = ("-passout pass:secret", "-passin pass:secret");
+    let secret = "-passout pass:secret";
+    let with_password = "-passin pass:secret";
     let both = format!("openssl pkey -in usual.key -aes128 {secret} | cat - usual.crt");
     for (role, name, maker) in [
         ("ssl.keystore.location", "key.pem", both.clone()),
@@ -238,7 +241,8 @@ fn the_command_in_an_error_writes_a_new_file_that_works() {
         ("ssl.truststore.location", "a.p7b", "openssl crl2pkcs7 -nocrl -certfile ca.crt".to_owned()),
         ("ssl.truststore.location", "b.p7b", "openssl crl2pkcs7 -nocrl -certfile ca.crt -outform DER".to_owned()),
     ] {
-        let (usual, ca) = (folder.path("usual.pem"), folder.path("ca.crt"));
+        let usual = folder.path("usual.pem");
+        let ca = folder.path("ca.crt");
         let listener = |file: &str| {
             let stores = [("ssl.keystore.location", usual.as_str()), ("ssl.truststore.location", &ca)];
             let others = stores.into_iter().filter(|(key, _)| *key != role);
@@ -259,7 +263,8 @@ fn the_command_in_an_error_writes_a_new_file_that_works() {
 
 /// Checks a handshake with the files `keys` and `trust`, and the errors of wrong settings.
 fn check_java_stores(folder: &Folder) {
-    let (keys, trust) = (folder.path("keys"), folder.path("trust"));
+    let keys = folder.path("keys");
+    let trust = folder.path("trust");
     let listener = |change: (&str, &str)| {
         let stores = [("ssl.keystore.location", keys.as_str()), ("ssl.truststore.location", trust.as_str())];
         let passwords = [("ssl.keystore.password", "hunter1"), ("ssl.truststore.password", "hunter2")];

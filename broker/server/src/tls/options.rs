@@ -71,7 +71,8 @@ pub(super) fn builder(
     if versions.is_empty() {
         return Err("`ssl.enabled.protocols` must contain TLSv1.2 or TLSv1.3".to_owned());
     }
-    let (all, wanted) = (super::provider().cipher_suites, config.get(SSL_CIPHER_SUITES));
+    let all = super::provider().cipher_suites;
+    let wanted = config.get(SSL_CIPHER_SUITES);
     let mut cipher_suites = if wanted.is_empty() { all.clone() } else { Vec::new() };
     for name in wanted {
         match all.iter().find(|suite| iana_name(suite).eq_ignore_ascii_case(&name)) {

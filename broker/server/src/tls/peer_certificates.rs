@@ -77,7 +77,8 @@ impl PeerCertificates {
 
     fn report(&self, has_changed: bool, errors: &[String]) {
         report_reload(LISTENER, errors, Restart::Fails);
-        let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
+        let now = Clock::start().now().wall;
+        let mut expiry = self.expiry.lock();
         if expiry.begin_report(now, has_changed) {
             expiry.report(now, LISTENER, "keystore", &self.keystore().cert);
             if let Some(trusted) = self.truststore() {

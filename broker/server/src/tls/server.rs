@@ -105,7 +105,8 @@ impl ServerTls {
     pub fn follow(self: &Arc<Self>) {
         if self.file_watcher.start("certificates", Arc::<Self>::downgrade(self)) {
             if !self.ignored.is_empty() {
-                let (listener, names) = (&self.listener, self.ignored.join(", "));
+                let listener = &self.listener;
+                let names = self.ignored.join(", ");
                 tracing::warn!(
                     listener,
                     names,
@@ -119,7 +120,8 @@ impl ServerTls {
     /// Updates the metrics, and logs certificates that expire soon if that is due.
     fn report(&self, has_changed: bool, errors: &[String]) {
         report_reload(&self.listener, errors, Restart::Fails);
-        let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
+        let now = Clock::start().now().wall;
+        let mut expiry = self.expiry.lock();
         if expiry.begin_report(now, has_changed) {
             let own: Vec<_> = self.keystores.0.iter().flat_map(|keystore| keystore.current().cert.clone()).collect();
             expiry.report(now, &self.listener, "keystore", &own);
@@ -144,7 +146,8 @@ impl Reloadable for ServerTls {
             }
             results.push((check.trust.name(), result));
         }
-        let (mut has_changed, mut errors) = (false, Vec::new());
+        let mut has_changed = false;
+        let mut errors = Vec::new();
         for (store, result) in results {
             match result {
                 Ok(false) => {}

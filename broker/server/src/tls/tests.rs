@@ -23,7 +23,8 @@ pub(crate) fn listener(
     protocol: SecurityProtocol,
     settings: &[(&str, &str)],
 ) -> Result<Arc<ServerTls>, String> {
-    let (own, trusted) = (ca.server().pem(), ca.pem());
+    let own = ca.server().pem();
+    let trusted = ca.pem();
     let stores = [("ssl.keystore.certificate.chain", own.as_str()), ("ssl.truststore.certificates", &trusted)];
     load(protocol, &[&stores, settings].concat())
 }
@@ -46,7 +47,8 @@ fn shake(
             server.incoming.extend_from_slice(part);
             server.advance()
         });
-        let (reply, mut seen) = (std::mem::take(&mut server.outgoing), Ok(()));
+        let reply = std::mem::take(&mut server.outgoing);
+        let mut seen = Ok(());
         let mut reply = reply.as_slice();
         while !reply.is_empty() {
             client.read_tls(&mut reply).unwrap();
@@ -73,9 +75,12 @@ fn text(path: &Path) -> &str {
 
 #[test]
 fn client_certificates_are_checked_as_the_listener_asks() {
-    let (ca, other) = (Ca::new("ours"), Ca::new("other"));
+    let ca = Ca::new("ours");
+    let other = Ca::new("other");
     let clients = [None, Some(ca.client("jo")), Some(other.client("jo")), Some(ca.expired("jo"))];
-    let (nobody, jo, bad) = ("ANONYMOUS", "CN=jo,O=tests", "bad_certificate");
+    let nobody = "ANONYMOUS";
+    let jo = "CN=jo,O=tests";
+    let bad = "bad_certificate";
     for (protocol, key, value, expected) in [
         (Ssl, "ssl.client.auth", "none", [nobody; 4]),
         (Ssl, "ssl.client.auth", "Requested", [nobody, jo, bad, bad]),
@@ -150,8 +155,10 @@ fn no_session_is_resumed() {
 
 #[test]
 fn settings_that_cannot_work_are_refused_with_the_remedy() {
-    let (ca, folder) = (Ca::new("ours"), tempfile::tempdir().unwrap());
-    let (unauthenticated_client, jks) = (ca.server().key.serialize_pem(), folder.path().join("key.jks"));
+    let ca = Ca::new("ours");
+    let folder = tempfile::tempdir().unwrap();
+    let unauthenticated_client = ca.server().key.serialize_pem();
+    let jks = folder.path().join("key.jks");
     std::fs::write(&jks, [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2]).unwrap();
     let asks = ("ssl.client.auth", "required");
     for (settings, expected) in [
@@ -174,8 +181,10 @@ fn settings_that_cannot_work_are_refused_with_the_remedy() {
 
 #[test]
 fn the_host_name_selects_the_certificate_and_the_order_of_a_file_is_free() {
-    let (ca, folder) = (Ca::new("ours"), tempfile::tempdir().unwrap());
-    let (further, path) = (ca.issue(&parameters("further", &["*.example.test"])), folder.path().join("further.pem"));
+    let ca = Ca::new("ours");
+    let folder = tempfile::tempdir().unwrap();
+    let further = ca.issue(&parameters("further", &["*.example.test"]));
+    let path = folder.path().join("further.pem");
     std::fs::write(&path, format!("{}{}{}", ca.pem(), further.certificate.pem(), further.key.serialize_pem())).unwrap();
     let tls = listener(&ca, Ssl, &[("ssl.sni.keystore.locations", text(&path))]).unwrap();
     let shown = |host| {
@@ -189,9 +198,12 @@ fn the_host_name_selects_the_certificate_and_the_order_of_a_file_is_free() {
 
 #[test]
 fn certificate_and_key_change_only_as_a_pair_and_a_removed_ca_counts_at_once() {
-    let (old, new, folder) = (Ca::new("old"), Ca::new("new"), tempfile::tempdir().unwrap());
+    let old = Ca::new("old");
+    let new = Ca::new("new");
+    let folder = tempfile::tempdir().unwrap();
     let [chain, key, trusted] = ["chain", "key", "trusted"].map(|name| folder.path().join(name));
-    let (first, second) = (old.server(), new.server());
+    let first = old.server();
+    let second = new.server();
     std::fs::write(&chain, first.certificate.pem()).unwrap();
     std::fs::write(&key, first.key.serialize_pem()).unwrap();
     old.write(&trusted);

@@ -44,10 +44,13 @@ pub struct Alarms {
 impl Alarms {
     /// A mirror that was kept after the end of its link raises no alarm.
     pub fn of(broker: &Caller) -> Self {
-        let (image, clock, mut all) = (broker.node.directory.image(), &broker.host, Self::default());
+        let image = broker.node.directory.image();
+        let clock = &broker.host;
+        let mut all = Self::default();
         let (link @ Some(_), now) = (image.link(), clock.now().wall) else { return all };
         for report in &broker.host.mirror_reports() {
-            let (id, number) = (report.partition.topic, report.partition.partition);
+            let id = report.partition.topic;
+            let number = report.partition.partition;
             let topic = image.topic_by_id(id).filter(|topic| topic.is_mirror());
             let Some(adopted) = topic.and_then(|topic| topic.adopted.as_deref()) else { continue };
             let progress = Mirror { adopted, number, link, report: Some(report) }.progress(now);
@@ -58,7 +61,8 @@ impl Alarms {
             }
             let is_stuck = progress.copied_per_second == 0 && progress.lag_seconds >= MIN_ERROR_AGE.as_secs();
             all.is_link_failing |= report.error.is_some() && is_stuck;
-            (all.mirrors, all.lag) = (all.mirrors + 1, all.lag.saturating_add(progress.lag));
+            all.mirrors = all.mirrors + 1;
+            all.lag = all.lag.saturating_add(progress.lag);
             all.lag_seconds = all.lag_seconds.max(if adopted.is_copied { progress.lag_seconds } else { 0 });
         }
         if let Some(executor) = &*broker.state::<LastRound>().lock() {

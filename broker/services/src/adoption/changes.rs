@@ -63,7 +63,8 @@ async fn detached<T: 'static>(
         let message = format!("this broker already runs {CHANGES_MAX} changes of the adoption; try again shortly");
         return Err(ServiceError::new(StatusCode::CONFLICT, "UNDER_WAY", message));
     }
-    let (host, (reply, task)) = (Arc::clone(&caller.host), oneshot::channel());
+    let host = Arc::clone(&caller.host);
+    let (reply, task) = oneshot::channel();
     host.spawn(Box::pin(async move {
         let _slot = slot;
         let log = |error: &ServiceError| tracing::info!(request = caller.request, %error, "a request has failed");
@@ -105,7 +106,8 @@ pub fn plan_link(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan
 /// Starts to follow another cluster, or changes the addresses or the pattern of the link to it.
 pub fn start(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan> {
     Box::pin(async move {
-        let ([name, pattern, exclude], addresses) = (complete(&caller, &wanted)?, wanted.addresses);
+        let [name, pattern, exclude] = complete(&caller, &wanted)?;
+        let addresses = wanted.addresses;
         let change = async move |caller: &Caller| {
             let topics = Selection { pattern: &pattern, exclude: &exclude };
             let plan = plan::start(&*connect(caller, &addresses, None)?, caller, &name, &addresses, topics).await?;
@@ -140,7 +142,8 @@ pub fn catch_up(caller: Caller, wanted: CheckRequest) -> Reply<'static, Adoption
 /// Ends the link.
 pub fn end(caller: Caller, options: EndOptions) -> Reply<'static, AdoptionReadiness> {
     Box::pin(async move {
-        let (keep_mirrors, waived) = (options.keep_mirrors, conditions(options.waive.split(','))?);
+        let keep_mirrors = options.keep_mirrors;
+        let waived = conditions(options.waive.split(','))?;
         let change = async move |caller: &Caller| {
             let unmet =
                 promotion::end(&*source_or_cause(caller), caller, Timing::default(), keep_mirrors, &waived).await?;
@@ -155,7 +158,8 @@ pub fn end(caller: Caller, options: EndOptions) -> Reply<'static, AdoptionReadin
 pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promoted> {
     Box::pin(async move {
         let PromotionRequest { topics, all, fence, accept_loss, waive, still_ms } = wanted;
-        let (waived, mut timing) = (conditions(waive.iter().map(String::as_str))?, Timing::default());
+        let waived = conditions(waive.iter().map(String::as_str))?;
+        let mut timing = Timing::default();
         if still_ms.is_some_and(|ms| !STILL_MS.contains(&ms)) {
             return Err(ServiceError::bad(&"the source must stand still for 1 s to 15 s"));
         }
@@ -184,7 +188,8 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
                 (done, if fence { "with a fence and a check" } else { "with a check" })
             };
             // An order holds although the wait for its cuts may have failed.
-            let (after, named) = (caller.image(), topics.iter().filter_map(|name| before.topic(name)));
+            let after = caller.image();
+            let named = topics.iter().filter_map(|name| before.topic(name));
             let mirrors = named.chain(before.topics().filter(|_| all)).filter(|topic| topic.is_mirror());
             let ordered = mirrors.filter_map(|topic| after.topic_by_id(topic.id)).filter(|topic| !topic.is_mirror());
             let names: Vec<&str> = ordered.map(|topic| &*topic.name).collect();
@@ -202,7 +207,8 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
 }
 
 async fn review(caller: &Caller, mut done: promotion::Promoted, is_forced: bool) -> promotion::Promoted {
-    let (broker, source) = (caller.as_broker(), (!is_forced).then(|| source_or_cause(caller)));
+    let broker = caller.as_broker();
+    let source = (!is_forced).then(|| source_or_cause(caller));
     let unmet = promotion::review(source.as_deref(), &CallerClient::new(&broker), caller, &done).await;
     done.unmet.extend(unmet);
     done

@@ -75,7 +75,8 @@ pub(crate) async fn run(broker: Caller) {
 
 async fn execute(broker: &Caller, link: Option<&Link>) {
     let publish = |findings: &Findings| {
-        let (now, mut executor) = (broker.host.instant(), broker.state::<LastRound>().lock());
+        let now = broker.host.instant();
+        let mut executor = broker.state::<LastRound>().lock();
         let since = executor.take().and_then(|last| last.failing_since).unwrap_or(now);
         let failing_since = (!findings.errors.is_empty()).then_some(since);
         *executor = Some(Executor { link: link.cloned(), findings: findings.clone(), failing_since });

@@ -69,7 +69,8 @@ impl BrokerReports {
 
 /// A broker that is down or slow is left out.
 pub(crate) async fn gather(caller: &Caller, wanted: AdoptionQuery) -> BrokerReports {
-    let (broker, image) = (caller.as_broker(), caller.node.directory.image());
+    let broker = caller.as_broker();
+    let image = caller.node.directory.image();
     let ask = async |id| from_json::<Answer>(&broker.question_within(id, KIND, to_json(&wanted), TIMEOUT).await?);
     let answers = join_all(image.brokers().keys().copied().map(&ask)).await;
     let (reports, findings): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
@@ -84,7 +85,8 @@ pub(crate) async fn gather(caller: &Caller, wanted: AdoptionQuery) -> BrokerRepo
 
 /// Asks all brokers for the bytes that fit beside the reserve of their disks.
 pub(super) async fn rooms(caller: &Caller) -> BTreeMap<BrokerId, u64> {
-    let (broker, image) = (caller.as_broker(), caller.node.directory.image());
+    let broker = caller.as_broker();
+    let image = caller.node.directory.image();
     let ask = async |id| {
         Some((
             id,

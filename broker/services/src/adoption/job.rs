@@ -140,7 +140,8 @@ impl AdoptionJob {
 
     fn end(&mut self, state: JobState, now: Timestamp) {
         if self.state == JobState::Running {
-            (self.state, self.seconds) = (state, seconds_since(self.started_at, now));
+            self.state = state;
+            self.seconds = seconds_since(self.started_at, now);
             let Self { records, differences, errors, .. } = &self;
             tracing::info!(
                 job = self.kind.name(),
@@ -188,7 +189,8 @@ pub(crate) fn cancel_job(broker: &Caller) {
 
 async fn run(broker: &Caller, state: &Mutex<AdoptionJob>) {
     let AdoptionJob { kind, named, waived, .. } = state.lock().clone();
-    let (timing, waived) = (Timing::default(), &Vec::from_iter(waived.iter().filter_map(|name| name.parse().ok())));
+    let timing = Timing::default();
+    let waived = &Vec::from_iter(waived.iter().filter_map(|name| name.parse().ok()));
     let work = async {
         let source = source(broker).map_err(|error| Error::Invalid(error.message().to_owned()))?;
         let progress = &|step| state.lock().advance(step);

@@ -108,10 +108,13 @@ async fn start(
     }
     let conditions = conditions(waive.iter().map(String::as_str))?;
     let waived: Vec<String> = conditions.iter().map(|one| one.name().to_owned()).collect();
-    let (image, work) = (caller.image(), if kind == JobKind::Verify { Kind::Verify } else { Kind::Return });
+    let image = caller.image();
+    let work = if kind == JobKind::Verify { Kind::Verify } else { Kind::Return };
     let chosen = work.topics(&image, (!all).then_some(&topics[..]))?;
     let others = list(caller).await;
-    let (mut jobs, now, me) = (caller.state::<Mutex<Jobs>>().lock(), caller.host.now(), caller.me());
+    let mut jobs = caller.state::<Mutex<Jobs>>().lock();
+    let now = caller.host.now();
+    let me = caller.me();
     if let Some(running) = jobs.list(now.wall).into_iter().chain(others).find(|job| job.state == JobState::Running) {
         if (running.kind, &running.named, &running.waived) == (kind, &topics, &waived) {
             return Ok(running);

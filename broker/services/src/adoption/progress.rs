@@ -101,7 +101,8 @@ impl Mirror<'_> {
             return only(MirrorState::Unlinked);
         }
         let Some(report) = self.report else { return MirrorProgress { unknown: 1, ..only(MirrorState::Unknown) } };
-        let (lag, is_copied) = (report.source_end.map(|end| distance(report.end, end)), self.adopted.is_copied);
+        let lag = report.source_end.map(|end| distance(report.end, end));
+        let is_copied = self.adopted.is_copied;
         // A new leader knows only the hourly note of the metadata, which says little before its first attempt.
         let lag_seconds = if lag.is_some() || report.error.is_some() { seconds_since(report.level_at, now) } else { 0 };
         let state = match lag_seconds {
@@ -176,7 +177,8 @@ mod tests {
             "end": 100, "aborted": [], "source_end": 1_000, "level_at": 90_000, "copied_per_second": 100,
             "added_per_second": 10,
         });
-        let (mut adopted, mut report) = (from_value(adopted).unwrap(), from_value(report).unwrap());
+        let mut adopted = from_value(adopted).unwrap();
+        let mut report = from_value(report).unwrap();
         change(&mut adopted, &mut report);
         let link = from_value(link).unwrap();
         Mirror { adopted: &adopted, number: 0, link: Some(&link), report: Some(&report) }.progress(100_000)

@@ -29,7 +29,8 @@ struct SurveyGuard(Mutex<()>);
 
 /// Returns lines for the list of things that a link does not carry.
 pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String> {
-    let (mut lines, mut count) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut count = 0;
     let mut add = |line: String| {
         count += 1;
         lines.extend((count <= LINES_MAX).then_some(line));
@@ -82,7 +83,8 @@ pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Resul
 
 async fn look(caller: &Caller, source: &dyn Brokers, add: &mut dyn FnMut(String)) -> Result<(), String> {
     let _alone = caller.state::<SurveyGuard>().0.lock().await;
-    let (view, mut from) = (Arc::new(load(caller, source, add).await?.view()), Some(0));
+    let view = Arc::new(load(caller, source, add).await?.view());
+    let mut from = Some(0);
     while let Some(first) = from {
         let view = Arc::clone(&view);
         let step =
@@ -101,8 +103,11 @@ async fn load(caller: &Caller, brokers: &dyn Brokers, add: &mut dyn FnMut(String
     let ask = LeaderClient { brokers, leaders: &|_: &str, _| leader, retry_budget: RetryBudget::NONE };
     let offset =
         async |at| ask.list_offsets(&[(SCHEMAS, 0)], at, false).await.remove(0).map_err(|failure| failure.reason());
-    let (mut from, end) = (Position { offset: offset(EARLIEST).await?.0, epoch: -1 }, offset(LATEST).await?.0);
-    let (mut registry, mut skipped, limit) = (Registry::default(), 0, max_bytes(caller));
+    let mut from = Position { offset: offset(EARLIEST).await?.0, epoch: -1 };
+    let end = offset(LATEST).await?.0;
+    let mut registry = Registry::default();
+    let mut skipped = 0;
+    let limit = max_bytes(caller);
     registry.within(limit);
     while from.offset < end {
         let reads = [Read { partition: 0, offset: from.offset, last_epoch: -1, max_bytes: PAGE_BYTES }];

@@ -139,7 +139,8 @@ pub fn status(caller: Caller, paging: Paging) -> Reply<'static, AdoptionStatus> 
     Box::pin(async move {
         let paging = paging.with_default_limit(MAX_ROWS);
         let order = paging.order(&["state", "name", "partitions", "lag", "lag_seconds"])?;
-        let (image, now) = (caller.node.directory.image(), caller.host.now().wall);
+        let image = caller.node.directory.image();
+        let now = caller.host.now().wall;
         let gathered = gather(&caller, AdoptionQuery { topic: None, findings: true }).await;
         let is_visible = |name: &str| caller.may(Operation::Describe, ResourceType::Topic, name);
         let mut all = AdoptionStatus::of(&image, gathered, now, &is_visible);
@@ -164,7 +165,8 @@ pub fn status(caller: Caller, paging: Paging) -> Reply<'static, AdoptionStatus> 
 pub fn partitions(caller: Caller, name: String) -> Reply<'static, Vec<AdoptedPartition>> {
     Box::pin(async move {
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
-        let (image, now) = (caller.node.directory.image(), caller.host.now().wall);
+        let image = caller.node.directory.image();
+        let now = caller.host.now().wall;
         let Some(topic) = image.topic(&name).filter(|topic| topic.adopted.is_some()) else {
             return Err(ServiceError::missing(
                 ErrorCode::UnknownTopicOrPartition,
@@ -242,7 +244,9 @@ impl AdoptionStatus {
         let Some(stop) = mirror.stop() else { return };
         self.stopped_count += 1;
         if self.stopped.len() < MAX_ROWS {
-            let (topic, state, cause) = (topic.name.to_string(), stop.state().to_owned(), stop.to_string());
+            let topic = topic.name.to_string();
+            let state = stop.state().to_owned();
+            let cause = stop.to_string();
             self.stopped.push(StoppedMirror { topic, partition: mirror.number, state, cause });
         }
     }
@@ -253,14 +257,18 @@ impl AdoptionStatus {
         for setting in &mut found.left_out {
             setting.topics.retain(|name| is_visible(name));
         }
-        (self.stray_count, self.existing_count) = (found.stray.len(), found.existing.len());
+        self.stray_count = found.stray.len();
+        self.existing_count = found.existing.len();
         let range = |Stray { topic, partition, from, to }| OffsetRange { topic, partition, from, to };
         self.stray = found.stray.into_iter().take(MAX_ROWS).map(range).collect();
         self.existing = found.existing.into_iter().take(MAX_ROWS).collect();
         self.left_out = found.left_out.into_iter().take(MAX_ROWS).map(LeftOut::from).collect();
-        (self.moved_groups, self.missing_permissions) = (found.moved_groups, found.hidden);
+        self.moved_groups = found.moved_groups;
+        self.missing_permissions = found.hidden;
         self.read_seconds_ago = found.read_at.map(|at| seconds_since(at, now));
         self.offsets_age_seconds = found.imported_at.map(|at| seconds_since(at, now));
-        (self.groups, self.offsets_wait_for, self.errors) = (found.groups, found.offsets_wait_for, found.errors);
+        self.groups = found.groups;
+        self.offsets_wait_for = found.offsets_wait_for;
+        self.errors = found.errors;
     }
 }

@@ -151,7 +151,8 @@ pub(crate) async fn run(broker: Caller) {
 /// Takes one step of `millrace restore --from`.
 pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
     Box::pin(async move {
-        let (broker, changed) = (Broker::of(&caller), |change| caller.changed(change));
+        let broker = Broker::of(&caller);
+        let changed = |change| caller.changed(change);
         millrace_backup::restore::take_step(&broker, step, &changed).await.map_err(refusal)
     })
 }

@@ -91,7 +91,8 @@ pub fn show_point(caller: Caller, given: String) -> Reply<'static, PointContents
     Box::pin(async move {
         let broker = Broker::of(&caller);
         let path = broker.find(Some(&given), None).await?;
-        let (point, image) = (broker.read(&path).await?, caller.node.directory.image());
+        let point = broker.read(&path).await?;
+        let image = caller.node.directory.image();
         let sees = |kind, name: &str| caller.may(Operation::Describe, kind, name);
         let topic = |saved: &SavedTopic| {
             let ends = saved.folder.as_ref().and_then(|folder| point.ends.get(folder));
@@ -110,7 +111,8 @@ pub fn show_point(caller: Caller, given: String) -> Reply<'static, PointContents
             let topics = names.into_iter().filter(|name| sees(ResourceType::Topic, name)).cloned().collect();
             groups.push(PointGroup { id: id.clone(), share: group.is_share, topics });
         }
-        let (left_out, without_deliveries) = (left_out(&caller, &point), without_deliveries(&caller, &point));
+        let left_out = left_out(&caller, &point);
+        let without_deliveries = without_deliveries(&caller, &point);
         Ok(PointContents { path, taken_at: point.taken_at, topics, groups, left_out, without_deliveries })
     })
 }

@@ -72,7 +72,9 @@ async fn compare(
     one: &SavedOffset,
     is_share: bool,
 ) -> Result<Continuity, ServiceError> {
-    let (topic, partition, position) = (&one.0, one.1, one.2);
+    let topic = &one.0;
+    let partition = one.1;
+    let position = one.2;
     let folder = point.topics.iter().find(|saved| saved.name == *topic).and_then(|saved| saved.folder.as_ref());
     let saved = folder.and_then(|folder| point.ends.get(folder)?.get(&partition));
     let end = saved.map_or(0, |saved| saved.end);

@@ -84,7 +84,8 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
         }
         let broker = Broker::of(&caller);
         let path = broker.find(order.point.as_deref(), before).await?;
-        let (mut point, image) = (broker.read(&path).await?, caller.node.directory.image());
+        let mut point = broker.read(&path).await?;
+        let image = caller.node.directory.image();
         let group = point.groups.remove(&id).unwrap_or_default();
         let kept =
             point.topics.iter().filter(|saved| image.topic(&saved.name).is_some_and(|topic| is_same(topic, saved)));

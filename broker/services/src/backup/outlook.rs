@@ -137,7 +137,8 @@ fn need_of_store(image: &Image) -> String {
 }
 
 async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -> Result<UndoOutlook, ServiceError> {
-    let (broker, image) = (Broker::of(caller), caller.node.directory.image());
+    let broker = Broker::of(caller);
+    let image = caller.node.directory.image();
     let topic = image.topic(name).filter(|_| wanted.is_none());
     if (topic.is_none() && wanted.is_none()) || !caller.may(Operation::Describe, ResourceType::Topic, name) {
         return Ok(UndoOutlook::unknown(loss));

@@ -180,7 +180,9 @@ pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'stati
 
 fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
     Box::pin(async move {
-        let (broker, directory, now) = (Broker::of(&caller), &caller.node.directory, caller.host.now().wall);
+        let broker = Broker::of(&caller);
+        let directory = &caller.node.directory;
+        let now = caller.host.now().wall;
         let (paths, mut problem) = match broker.points().await {
             // The order holds, and its sender asks again.
             Err(error @ Error::Store(StoreError { failure: Failure::Unavailable, .. })) if order.is_some() => {
@@ -188,7 +190,8 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
             }
             paths => (paths.map_err(refusal)?, directory.store().points().problem),
         };
-        let (image, mut answer) = (directory.image(), without_points(&caller));
+        let image = directory.image();
+        let mut answer = without_points(&caller);
         let newest_first = paths.iter().rev().filter(|path| taken_at(path).is_some());
         let mut points: Vec<_> = newest_first.map(|path| RestorePoint::of(path, &image)).collect();
         let await_until = |until| directory.store().note_points(|status| status.orders.awaited_until = until);
@@ -228,7 +231,8 @@ async fn ordered_point(
 }
 
 fn without_points(caller: &Caller) -> RestorePoints {
-    let (image, now) = (caller.node.directory.image(), caller.host.now().wall);
+    let image = caller.node.directory.image();
+    let now = caller.host.now().wall;
     let names = |is_meant: fn(&Topic) -> bool| {
         let topics = image.topics().filter(|topic| is_meant(topic));
         let visible = topics.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
@@ -279,8 +283,10 @@ pub fn erase_topic(caller: Caller, topic: String) -> Reply<'static, Erasure> {
 
 async fn erase_here(caller: &Caller, topic: &str) -> Result<Erasure, ServiceError> {
     caller.require(Operation::Delete, ResourceType::Topic, topic)?;
-    let (broker, image) = (Broker::of(caller), caller.node.directory.image());
-    let (exists, until) = (image.topic(topic).is_some(), caller.host.instant().after(ERASE_WAIT));
+    let broker = Broker::of(caller);
+    let image = caller.node.directory.image();
+    let exists = image.topic(topic).is_some();
+    let until = caller.host.instant().after(ERASE_WAIT);
     if !image.tiering().is_used() {
         return Ok(Erasure { points: Some(0), exists });
     }

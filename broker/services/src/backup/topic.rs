@@ -102,7 +102,8 @@ fn may_create(caller: &Caller, name: &str) -> bool {
 
 /// Refuses to replace a topic that may have unfinished or dead jobs which the point lacks (queues Q15).
 async fn check_jobs(caller: &Caller, broker: &Broker, order: &Order) -> Result<(), ServiceError> {
-    let (image, name) = (caller.node.directory.image(), &order.name);
+    let image = caller.node.directory.image();
+    let name = &order.name;
     let Some(topic) = image.topic(name) else { return Ok(()) };
     let stakes = stakes::of_deletion(&image, topic, Place::Topic(topic.id));
     if stakes.is_empty() || matches!(undo::state(&image, name), Some((State::Running, _))) {
@@ -138,7 +139,8 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
     Box::pin(async move {
         let TopicRestoreOrder { new_name, point, before, replace, accept_loss, configs, replication_factor, dry_run } =
             order;
-        let (name, broker) = (new_name.unwrap_or_else(|| topic.clone()), Broker::of(&caller));
+        let name = new_name.unwrap_or_else(|| topic.clone());
+        let broker = Broker::of(&caller);
         if !may_create(&caller, &name) {
             caller.require(Operation::Create, ResourceType::Topic, &name)?;
         }
@@ -170,7 +172,8 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
         let _turn = broker.turn().await;
         let Preview { point, taken_at, partitions, mut groups, expired } =
             undo::order(&broker, &order).await.map_err(refusal)?;
-        let (Order { topic, name, .. }, epoch) = (order, caller.node.directory.image().epoch());
+        let Order { topic, name, .. } = order;
+        let epoch = caller.node.directory.image().epoch();
         if !dry_run {
             let place = if replace { "in place of" } else { "as" };
             caller.changed(format!("began to restore topic {topic} {place} {name} from {point}"));

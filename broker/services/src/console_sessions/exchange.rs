@@ -33,7 +33,8 @@ fn answer(caller: &Caller, body: &[u8]) -> Result<Bytes, ServiceError> {
 
 /// Sends this broker's copy of a session to the others, and merges theirs into it.
 pub(super) async fn compare(caller: &Caller, id: &[u8]) {
-    let (broker, body) = (caller.as_broker(), to_json(&(id, known(caller, id))));
+    let broker = caller.as_broker();
+    let body = to_json(&(id, known(caller, id)));
     let others: Vec<BrokerId> =
         caller.node.directory.image().brokers().keys().copied().filter(|other| *other != caller.me()).collect();
     let answers = join_all(others.iter().map(|to| broker.question_within(*to, KIND, body.clone(), TIMEOUT))).await;

@@ -34,7 +34,8 @@ const TRUSTED_MS: u64 = 5_000;
 pub fn begin<'a>(caller: &'a Caller, image: &'a Image, user: &'a str) -> LocalBoxFuture<'a, Secret> {
     Box::pin(async move {
         let random = URL_SAFE_NO_PAD.encode(caller.host.random());
-        let (id, now) = (hash(random.as_bytes(), "id"), caller.host.now().wall);
+        let id = hash(random.as_bytes(), "id");
+        let now = caller.host.now().wall;
         let seal = seal(image, &id, user, now);
         let session = Session { user: user.to_owned(), seal, began: now, used: now, is_ended: false, compared: 0 };
         table(caller).merge(now, &id, session);
@@ -46,7 +47,8 @@ pub fn begin<'a>(caller: &'a Caller, image: &'a Image, user: &'a str) -> LocalBo
 /// Returns the user of the session with this token, unless it has ended. A request that `is_use` extends the session.
 pub fn user<'a>(caller: &'a Caller, token: &'a str, is_use: bool) -> LocalBoxFuture<'a, Option<String>> {
     Box::pin(async move {
-        let (id, now) = (id_of(caller, token)?, caller.host.now().wall);
+        let id = id_of(caller, token)?;
+        let now = caller.host.now().wall;
         let asks = match known(caller, &id) {
             Some(one) if one.is_ended || now.abs_diff(one.compared) < TRUSTED_MS => false,
             Some(one) if one.is_open(now) => true,

@@ -107,12 +107,14 @@ impl<'a> Findings<'a> {
     /// `awaited`."
     pub(super) fn wait(&mut self, health: Health, awaited: &str) {
         if health > self.written.health {
-            (self.written.health, self.written.summary) = (health, format!("It waits for {awaited}."));
+            self.written.health = health;
+            self.written.summary = format!("It waits for {awaited}.");
         }
     }
 
     pub(super) fn name_voters(&mut self) {
-        let (assignment, majority) = (&self.partition.assignment, self.partition.majority());
+        let assignment = &self.partition.assignment;
+        let majority = self.partition.majority();
         let voters = self.partition.voters();
         match voters[..] {
             [only] if assignment.replicas == [only] => self.say(format!("Broker {only} has the only replica.")),
@@ -126,7 +128,8 @@ impl<'a> Findings<'a> {
 
     /// Describes the degraded brokers of the partition.
     pub(super) fn name_degraded(&mut self) {
-        let (topic, partition) = (self.topic, self.partition);
+        let topic = self.topic;
+        let partition = self.partition;
         for verdict in partition.assignment.involved().filter_map(|id| topic.degradation(id)) {
             self.say(degraded::summary(&verdict) + ".");
             self.advise(degraded::advice(&verdict));
@@ -230,7 +233,8 @@ impl<'a> Findings<'a> {
     /// Describes why the partition stays on a broker that an operation removes.
     pub(super) fn name_unmovable(&mut self) {
         let Some(unmovable) = self.partition.unmovable else { return };
-        let (assignment, topics) = (&self.partition.assignment, std::slice::from_ref(&self.topic.name));
+        let assignment = &self.partition.assignment;
+        let topics = std::slice::from_ref(&self.topic.name);
         self.say(unmovable.summary("it") + ".");
         let has_survivor = assignment.involved().any(|id| assignment.has_replica(id) && self.topic.is_running(id));
         if unmovable.reason != Reason::NoLeader {

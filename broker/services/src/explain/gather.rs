@@ -40,7 +40,8 @@ pub(super) struct GatheredFacts {
 
 /// Gathers the facts about the partitions `numbers`. Each of their brokers gets one request, all at the same time.
 pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> GatheredFacts {
-    let (directory, me) = (&caller.node.directory, caller.me());
+    let directory = &caller.node.directory;
+    let me = caller.me();
     let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
     let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
@@ -49,10 +50,11 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
-    let (tiers, queues) =
-        (crate::tiers::gather(caller, &topic.name), crate::queues::notes_of_topic(caller, &topic.name));
+    let tiers = crate::tiers::gather(caller, &topic.name);
+    let queues = crate::queues::notes_of_topic(caller, &topic.name);
     let (answers, mut tiers, adoption, queues) = join4(join_all(answers), tiers, mirrors(caller, topic), queues).await;
-    let (now, bytes_per_second) = (caller.host.now().wall, image.adopt_bytes_per_second());
+    let now = caller.host.now().wall;
+    let bytes_per_second = image.adopt_bytes_per_second();
     let mut answers: BTreeMap<BrokerId, Result<ReportedFacts, String>> = answers.into_iter().collect();
     let verdicts = degraded::verdicts(directory);
     let broker = |id: &BrokerId| BrokerFacts {
@@ -109,7 +111,8 @@ fn unmovable(
     at: TopicPartition,
     facts: &TopicFacts,
 ) -> Option<Unmovable> {
-    let (known, has_leader) = (topic.assignment(at.partition)?, directory.leader(&at).is_some());
+    let known = topic.assignment(at.partition)?;
+    let has_leader = directory.leader(&at).is_some();
     let waits = |number| directory.observed().progress(number).is_some_and(|one| one.waits_for.is_some());
     let mut down = known.involved().filter(|id| !facts.is_running(*id));
     down.find_map(|id| Unmovable::of(image, topic, known, id, has_leader, waits))

@@ -45,7 +45,8 @@ fn delay(findings: &mut Findings<'_>, MirrorFacts { progress, cause, bytes_per_s
         findings.advise("Remove that cause. The leader tries again by itself, and rereads its credentials.".to_owned());
         return findings.wait(Health::Slow, "its link to work again");
     }
-    let (copied, added) = (HumanCount(progress.copied_per_second), HumanCount(progress.added_per_second));
+    let copied = HumanCount(progress.copied_per_second);
+    let added = HumanCount(progress.added_per_second);
     let outlook =
         progress.seconds_left.map_or_else(|| "does not catch up".to_owned(), |left| format!("needs {}", time(left)));
     findings.say(format!("It copies {copied} records a second, and the source adds {added}, so it {outlook}."));

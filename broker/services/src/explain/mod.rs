@@ -82,7 +82,8 @@ fn explain_all(facts: GatheredFacts, obstacle: Option<(String, String)>) -> Expl
     if let Some((finding, advice)) = obstacle {
         for one in &mut partitions {
             if one.health < Health::Unwritable {
-                (one.health, one.summary) = (Health::Unwritable, "It waits for a schema.".to_owned());
+                one.health = Health::Unwritable;
+                one.summary = "It waits for a schema.".to_owned();
             }
             one.findings.push(finding.clone());
             one.advice.push(advice.clone());

@@ -118,7 +118,9 @@ impl Fixture {
     }
 
     fn moving(&mut self, operation: Option<u64>) -> &mut Self {
-        let (replicas, leaving, leaving_witnesses) = (ids(&[1, 2, 4]), Vec::new(), Vec::new());
+        let replicas = ids(&[1, 2, 4]);
+        let leaving = Vec::new();
+        let leaving_witnesses = Vec::new();
         let target = Reassignment { epoch: 1, replicas, witness: None, leaving, leaving_witnesses, operation };
         self.partition.assignment.reassignment = Some(target);
         self.report(4).log_end = 20_000;
@@ -127,7 +129,8 @@ impl Fixture {
 
     fn mirror(&mut self, state: MirrorState, cause: Option<&str>) -> &mut Self {
         let progress = MirrorProgress { state, lag: 1_200, lag_seconds: 600, ..MirrorProgress::default() };
-        let (cause, bytes_per_second) = (cause.map(str::to_owned), Some(1_000));
+        let cause = cause.map(str::to_owned);
+        let bytes_per_second = Some(1_000);
         self.partition.mirror = Some(MirrorFacts { progress, cause, bytes_per_second });
         self
     }
@@ -385,7 +388,8 @@ fn a_mirror_names_the_cause_of_its_lag_or_its_stop() {
 
 #[test]
 fn of_ten_thousand_partitions_the_worst_are_explained_and_all_are_counted() {
-    let (healthy, mut ill) = (Fixture::healthy(), Fixture::healthy());
+    let healthy = Fixture::healthy();
+    let mut ill = Fixture::healthy();
     ill.depose();
     let partition = |number| {
         let fixture = if number == 9_000 { &ill } else { &healthy };

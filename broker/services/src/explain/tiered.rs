@@ -9,7 +9,8 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
     let remote = tiers.remote_bytes.map(|bytes| format!(", and the remote store {}", DecimalBytes(bytes)));
     let mut sizes = format!("The leader's disk has {}{}.", DecimalBytes(tiers.local_bytes), remote.unwrap_or_default());
     if tiers.upload_lag_bytes > 0 {
-        let (bytes, seconds) = (DecimalBytes(tiers.upload_lag_bytes), tiers.upload_lag_seconds);
+        let bytes = DecimalBytes(tiers.upload_lag_bytes);
+        let seconds = tiers.upload_lag_seconds;
         sizes = format!("{sizes} Uploads are {bytes} and {seconds} s behind.");
     }
     if tiers.unexplained_objects > 0 {

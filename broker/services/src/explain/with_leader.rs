@@ -13,7 +13,9 @@ const SLOW_LAG: u64 = 10_000;
 
 /// Writes the findings. A healthy partition keeps only its summary.
 pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
-    let (assignment, id, in_sync) = (&findings.partition.assignment, leader.broker, &leader.in_sync);
+    let assignment = &findings.partition.assignment;
+    let id = leader.broker;
+    let in_sync = &leader.in_sync;
     let verb = if in_sync.len() == 1 { "is" } else { "are" };
     findings.written.leader = Some(id.0);
     findings.written.summary = format!("Broker {id} leads, and {} {verb} in sync.", brokers(in_sync));
@@ -74,7 +76,8 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
 
 /// A partition is not healthy while a degraded broker delays it, or while the state of a voter is unknown.
 fn check_brokers(findings: &mut Findings<'_>, leader: &Leader) {
-    let (topic, partition) = (findings.topic, findings.partition);
+    let topic = findings.topic;
+    let partition = findings.partition;
     let verdicts = partition.assignment.involved().filter_map(|id| topic.degradation(id));
     for verdict in verdicts.filter(|one| slows(one, leader, topic.waits_for_all, topic.min_in_sync)) {
         findings.wait(Health::Slow, &format!("broker {}, which is degraded: {}", verdict.broker, verdict.symptom));

@@ -8,7 +8,8 @@ use super::findings::{Findings, Health, brokers};
 
 /// Writes the findings: the state of each voter, and what keeps the voters from electing a leader.
 pub(super) fn explain(findings: &mut Findings<'_>) {
-    let (topic, partition) = (findings.topic, findings.partition);
+    let topic = findings.topic;
+    let partition = findings.partition;
     findings.say("No broker leads it, so it can be neither written nor read.".to_owned());
     findings.name_voters();
     findings.name_degraded();

@@ -102,7 +102,8 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             async { if is_queue { jobs::measure_one(&caller, &id).await.ok() } else { None } },
         )
         .await;
-        let (is_classic, now) = (is_classic?, caller.host.now().wall);
+        let is_classic = is_classic?;
+        let now = caller.host.now().wall;
         if let Some(queue) = queue {
             queue.correct(&mut positions, now);
         }
@@ -166,7 +167,8 @@ fn catch_up_seconds(lag: i64, trend: &[Option<f64>], has_members: bool) -> Optio
     }
     let recent = trend.iter().rev().take(CATCH_UP_STEPS + 1).zip(0..);
     let mut known = recent.filter_map(|(lag, steps_ago)| Some(((*lag)?, f64::from(steps_ago))));
-    let ((newest, end), (oldest, start)) = (known.next()?, known.last()?);
+    let (newest, end) = known.next()?;
+    let (oldest, start) = known.last()?;
     let seconds = (start - end) * SLOT_MS as f64 / 1_000.0;
     (oldest > newest && has_members).then(|| (lag as f64 * seconds / (oldest - newest)).ceil())
 }

@@ -130,7 +130,8 @@ async fn all(caller: &Caller) -> (BTreeMap<String, Listed>, Vec<UnknownGroups>) 
             let coordinator = coordinator.map(|broker| broker.0);
             listed.map_err(|reason| UnknownGroups { coordinator, partitions, reason })
         });
-    let (mut groups, mut unknown) = (BTreeMap::new(), Vec::new());
+    let mut groups = BTreeMap::new();
+    let mut unknown = Vec::new();
     for answer in join_all(asked).await {
         match answer {
             Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.summary.id.clone(), group))),

@@ -218,7 +218,8 @@ async fn resolve(
     let committed: Offsets =
         positions.filter_map(|at| Some(((at.topic.to_string(), at.partition.partition), at.committed?))).collect();
     let moved = |(key, target): ((String, i32), Target)| {
-        let (name, old) = (format!("{}-{}", key.0, key.1), committed.get(&key).copied());
+        let name = format!("{}-{}", key.0, key.1);
+        let old = committed.get(&key).copied();
         let by_time = by_time.as_ref().map_or(Some(&-1), |found| found.get(&key));
         let (Some(start), Some(end), Some(by_time)) = (starts.get(&key), ends.get(&key), by_time) else {
             let message = format!("{name} has no leader, or its leader does not answer; nothing was changed");

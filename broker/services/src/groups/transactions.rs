@@ -141,7 +141,8 @@ async fn all(caller: &Caller) -> (Vec<TransactionState>, Vec<Missing>) {
         let open = lag::transactions::open(caller, broker).await;
         open.map_err(|error| Missing { broker: Some(broker.0), reason: error.message().to_owned() })
     });
-    let (mut open, mut missing) = (BTreeMap::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut missing = Vec::new();
     for answer in join_all(asked).await {
         match answer {
             Ok(listed) => open.extend(listed.into_iter().map(|one| (one.transactional_id.clone(), one))),

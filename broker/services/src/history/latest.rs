@@ -77,7 +77,8 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicStats> {
     for (id, topics) in groups.collect::<BTreeMap<_, _>>() {
         for (topic, lag) in topics.iter().filter(|_| caller.may(Operation::Describe, ResourceType::Group, id)) {
             let (_, stats) = by_id.entry(*topic).or_default();
-            (stats.groups, stats.lag) = (stats.groups + 1, stats.lag.max(lag.records));
+            stats.groups = stats.groups + 1;
+            stats.lag = stats.lag.max(lag.records);
             stats.lacks_lag |= lag.all_records().is_none();
         }
     }
@@ -109,7 +110,8 @@ pub(crate) async fn groups(
         }
         let shown = group.topics.iter().filter_map(|(id, lag)| Some((visible(caller, &image, *id)?, *lag)));
         let (topics, lags): (Vec<_>, Vec<_>) = shown.unzip();
-        let (lag, is_whole) = (Lag::total(lags.into_iter()), topics.len() == group.topics.len());
+        let lag = Lag::total(lags.into_iter());
+        let is_whole = topics.len() == group.topics.len();
         let trend = if is_whole { trend.clone() } else { Vec::new() };
         by_id.insert(group.id.clone(), GroupStats { members: group.members, topics, lag, is_whole, trend });
     }
@@ -123,7 +125,8 @@ fn visible(caller: &Caller, image: &Image, id: TopicId) -> Option<Arc<str>> {
 }
 
 async fn gather(caller: &Caller) -> Arc<Samples> {
-    let (mut gathered, clock) = (caller.state::<History>().gathered.lock().await, &caller.host);
+    let mut gathered = caller.state::<History>().gathered.lock().await;
+    let clock = &caller.host;
     if let Some((_, samples)) = gathered.as_ref().filter(|(at, _)| clock.instant().since(*at) < GATHERED_VALIDITY) {
         return Arc::clone(samples);
     }

@@ -54,7 +54,8 @@ pub struct HistoryPoints {
 pub fn series(caller: Caller, options: HistoryOptions) -> Reply<'static, HistoryPoints> {
     Box::pin(async move {
         let (subject, sources) = sources(&caller, &options).await?;
-        let (caller, span) = (&caller, options.range);
+        let caller = &caller;
+        let span = options.range;
         let steps = &span.until(Slot::try_from((caller.host.now().wall - SETTLING_MS) / SLOT_MS).unwrap_or(0));
         let image = &caller.node.directory.image();
         let read = |(broker, key): (BrokerId, String)| async move {
@@ -80,7 +81,8 @@ pub fn series(caller: Caller, options: HistoryOptions) -> Reply<'static, History
             (column.name.to_owned(), points.collect())
         });
         let step_ms = i64::from(span.slots()) * SLOT_MS;
-        let (start_ms, missing) = (i64::from(*steps.start()) * step_ms, missing.into_iter().flatten().collect());
+        let start_ms = i64::from(*steps.start()) * step_ms;
+        let missing = missing.into_iter().flatten().collect();
         Ok(HistoryPoints { start_ms, step_ms, series: series.collect(), missing })
     })
 }

@@ -53,7 +53,8 @@ struct Sampler {
 
 /// Samples until `stopped` completes. It needs a thread of its own, since a sample can take tens of milliseconds.
 pub(crate) async fn run(broker: Caller, stopped: impl Future<Output = ()>) {
-    let (host, now) = (Arc::clone(&broker.host), broker.host.instant());
+    let host = Arc::clone(&broker.host);
+    let now = broker.host.instant();
     let tables = file::load(&*host.disk());
     *broker.state::<History>().tables.lock() = tables;
     let counted = (Traffic::default(), now);
@@ -107,23 +108,28 @@ impl Sampler {
 
     /// Records the rates and the sizes of the topics and of the broker.
     fn sample_traffic(&mut self) -> Vec<TopicSample> {
-        let (broker, history) = (&self.broker, self.broker.state::<History>());
-        let (traffic, now) = (history.traffic(&broker.node.directory), broker.host.instant());
+        let broker = &self.broker;
+        let history = self.broker.state::<History>();
+        let traffic = history.traffic(&broker.node.directory);
+        let now = broker.host.instant();
         let (before, then) = &self.counted;
         let seconds = now.since(*then).as_secs_f64().max(0.001);
         let rates = |now: &Counts, before: &Counts| -> [f64; 4] {
             std::array::from_fn(|at| now[at].saturating_sub(before[at]) as f64 / seconds)
         };
-        let (mut led, mut stored) = (BTreeMap::<TopicId, (usize, u64, Option<u64>)>::new(), 0);
+        let mut led = BTreeMap::<TopicId, (usize, u64, Option<u64>)>::new();
+        let mut stored = 0;
         for view in broker.node.directory.partitions_where(|_| true) {
             stored += view.log.size_bytes();
             if view.leader_epoch().is_some() {
                 let (partitions, bytes, remote) = led.entry(view.partition.topic).or_insert((0, 0, Some(0)));
                 *remote = remote.and_then(|sum| sum.checked_add(view.tier_status()?.remote_bytes?));
-                (*partitions, *bytes) = (*partitions + 1, *bytes + view.log.size_bytes());
+                *partitions = *partitions + 1;
+                *bytes = *bytes + view.log.size_bytes();
             }
         }
-        let (mut rows, mut topics) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut topics = Vec::new();
         for (id, counts) in &traffic.topics {
             let rates @ [bytes_in, _, bytes_out, _] = rates(counts, before.topics.get(id).unwrap_or(&[0; 4]));
             let (led, bytes, remote_bytes) = led.get(id).copied().unwrap_or_default();
@@ -134,7 +140,8 @@ impl Sampler {
         let p99 = broker.host.take_produce_p99().map(|time| time.as_secs_f64() * 1_000.0);
         let values = rates(&traffic.total, &before.total).into_iter().map(Some).chain([Some(stored as f64), p99]);
         let own = Row { key: broker.me().to_string(), weight: 1.0, values: values.collect() };
-        let (image, mut tables) = (broker.node.directory.image(), history.tables.lock());
+        let image = broker.node.directory.image();
+        let mut tables = history.tables.lock();
         // A broker that has just started may not know all topics yet.
         if broker.host.is_ready() {
             tables
@@ -158,14 +165,15 @@ impl Sampler {
             Row { key: group.id.clone(), weight: lag.records.unwrap_or(0) as f32, values: vec![records, lag.seconds] }
         };
         let mut rows: Vec<Row> = groups.iter().map(row).collect();
-        let (image, mut tables) = (self.broker.node.directory.image(), self.broker.state::<History>().tables.lock());
+        let image = self.broker.node.directory.image();
+        let mut tables = self.broker.state::<History>().tables.lock();
         tables.of(Subject::Group).divide(&mut rows, |id| image.name_owner(ResourceType::Group, id));
         if self.may_record() {
             self.has_changes |= tables.of_mut(Subject::Group).record(self.slot, &rows);
         }
         let with_trend = |group: GroupLag| {
-            let (series, slots) =
-                (tables.of(Subject::Group).get(&group.id), self.slot.saturating_sub(TREND - 1)..=self.slot);
+            let series = tables.of(Subject::Group).get(&group.id);
+            let slots = self.slot.saturating_sub(TREND - 1)..=self.slot;
             let trend = slots.map(|slot| series?.get(0, Span::Hour, slot)).skip_while(Option::is_none).collect();
             (group, trend)
         };
@@ -174,9 +182,11 @@ impl Sampler {
 
     /// Begins to write the file, on another thread.
     fn save(&mut self) {
-        let (disk, plain) = (self.broker.host.disk(), self.broker.state::<History>().tables.lock().encode());
+        let disk = self.broker.host.disk();
+        let plain = self.broker.state::<History>().tables.lock().encode();
         self.saving = Some(self.broker.host.work(Pool::Blocking, move || file::save(&*disk, &plain)));
-        (self.has_changes, self.saved) = (false, self.broker.host.instant());
+        self.has_changes = false;
+        self.saved = self.broker.host.instant();
     }
 
     async fn finish_saving(&mut self) {
@@ -197,7 +207,8 @@ async fn oldest_transaction(broker: &Caller) -> Option<f64> {
 
 /// Copies the last totals of the other brokers, so that their past stays when they die.
 async fn copy_totals(broker: &Caller, slot: Slot) {
-    let (image, me) = (broker.node.directory.image(), broker.me());
+    let image = broker.node.directory.image();
+    let me = broker.me();
     let copy = |other: BrokerId| async move {
         let steps = slot.saturating_sub(OVERLAP - 1)..=slot;
         let wanted = SeriesQuery { subject: Subject::Broker, key: other.to_string(), span: Span::Hour, steps };

@@ -37,8 +37,10 @@ pub struct Scrape {
 impl Scrape {
     /// Reads the figures. No ACL filters them.
     pub fn of(broker: &Caller) -> Self {
-        let (directory, history) = (&broker.node.directory, broker.state::<History>());
-        let (image, counted) = (directory.image(), history.traffic(directory));
+        let directory = &broker.node.directory;
+        let history = broker.state::<History>();
+        let image = directory.image();
+        let counted = history.traffic(directory);
         let mut all = Self { total: counted.total, ..Self::default() };
         for topic in image.topics() {
             let mut bytes = 0;

@@ -110,7 +110,8 @@ impl Series {
         for (column, (Column { is_peak, .. }, value)) in columns.iter().zip(values).enumerate() {
             differs |= self.points[Span::Hour.place(column, before)] != pack(*value);
             for span in [Span::Hour, Span::Day] {
-                let (low, high) = (before.min(slot) / span.slots(), before.max(slot) / span.slots());
+                let low = before.min(slot) / span.slots();
+                let high = before.max(slot) / span.slots();
                 for step in (low..high).take(span.steps() as usize) {
                     self.points[span.place(column, step + 1)] = UNKNOWN;
                 }

@@ -77,7 +77,8 @@ impl Table {
     /// half its weight. The factor keeps series of similar weight from replacing each other in turn.
     pub(super) fn record(&mut self, slot: Slot, rows: &[Row]) -> bool {
         self.series.retain(|_, (series, _)| slot.abs_diff(series.newest) < Span::Day.steps() * Span::Day.slots());
-        let (mut differs, mut new) = (false, Vec::new());
+        let mut differs = false;
+        let mut new = Vec::new();
         for row in rows.iter().filter(|row| u8::try_from(row.key.len()).is_ok()) {
             match self.series.get_mut(&row.key) {
                 Some((series, weight)) => {
@@ -130,7 +131,8 @@ impl Table {
         for _ in 0..count {
             let length = usize::from(bytes.try_get_u8().ok()?);
             let key = std::str::from_utf8(bytes.split_off(..length)?).ok()?.to_owned();
-            let (newest, weight) = (bytes.try_get_u32().ok()?, bytes.try_get_f32().ok()?);
+            let newest = bytes.try_get_u32().ok()?;
+            let weight = bytes.try_get_f32().ok()?;
             let series = Series::from_bytes(newest, bytes.split_off(..Series::size(self.columns.len()))?);
             self.series.insert(key, (series, weight));
         }

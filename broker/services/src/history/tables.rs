@@ -75,7 +75,8 @@ impl Tables {
         let mut packed = file.strip_prefix(MAGIC)?;
         (packed.try_get_u32().ok()? == crc32c(packed)).then_some(())?;
         let plain = Codec::Zstd.decompress(packed, BYTES_MAX).ok()?;
-        let (mut tables, mut rest) = (Self::default(), &*plain);
+        let mut tables = Self::default();
+        let mut rest = &*plain;
         tables.0.iter_mut().try_for_each(|table| table.decode(&mut rest))?;
         Some(tables)
     }
@@ -83,7 +84,8 @@ impl Tables {
 
 /// Turns the result of [`Tables::encode`] into a file.
 pub(super) fn seal(plain: &[u8]) -> Option<Vec<u8>> {
-    let (mut packed, mut file) = (Vec::new(), MAGIC.to_vec());
+    let mut packed = Vec::new();
+    let mut file = MAGIC.to_vec();
     Codec::Zstd.compress(plain, Levels::default(), &mut packed).ok()?;
     file.put_u32(crc32c(&packed));
     file.put_slice(&packed);

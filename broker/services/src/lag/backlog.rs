@@ -157,7 +157,8 @@ impl Scans {
         has_time: impl Fn() -> bool,
         remote: ReadRemote<'_>,
     ) -> Scan {
-        let (key, from) = ((log.partition, Place { first_due: None, ..place }), place.next);
+        let key = (log.partition, Place { first_due: None, ..place });
+        let from = place.next;
         // Only a redrive or retention begins a new scan of letters.
         let first_bytes = if place.letters_of.is_some() { FURTHER_BYTES } else { FIRST_BYTES };
         let (mut scan, mut left) = match self.0.remove(&key) {

@@ -87,14 +87,16 @@ impl PartitionJobs {
 
     /// The unfinished offsets that have left the log. The coordinator learns of them only by a fetch.
     pub(crate) fn lost(&self) -> i64 {
-        let (next, log_start) = (self.count(|it| it.next), self.backlog.as_ref().map_or(0, |it| it.log_start));
+        let next = self.count(|it| it.next);
+        let log_start = self.backlog.as_ref().map_or(0, |it| it.log_start);
         // A new queue begins at 0, wherever the log does.
         self.count(|it| it.lost) + if next > 0 { (log_start - next).max(0) } else { 0 }
     }
 
     /// The unfinished jobs that are due, and the age of the oldest one that waits.
     pub(crate) fn lag(&self, now: Timestamp) -> Lag {
-        let (waiting, oldest) = (self.waiting(), self.backlog.as_ref().and_then(|it| it.oldest));
+        let waiting = self.waiting();
+        let oldest = self.backlog.as_ref().and_then(|it| it.oldest);
         // The time of a delayed job says nothing about those that wait.
         let oldest = oldest.filter(|time| *time <= now || self.delayed() == 0);
         let since = oldest.into_iter().chain(self.next_due().filter(|time| *time <= now)).min();
@@ -173,7 +175,8 @@ pub(crate) async fn call(caller: &Caller, id: &str, call: &ShareCall, timeout: D
         return Ok(None);
     }
     let call = RoutedCall::Share { group: id.into(), body: call.encode() };
-    let (send, retry_budget) = (&|call| caller.host.call(call), RetryBudget::new(caller, timeout));
+    let send = &|call| caller.host.call(call);
+    let retry_budget = RetryBudget::new(caller, timeout);
     let refusals = [ErrorCode::GroupIdNotFound, ErrorCode::PolicyViolation];
     match routed(send, retry_budget, call, &refusals, |body| JobCounts::decode(&body).ok()).await {
         Ok(counts) => Ok(Some(counts)),
@@ -204,7 +207,8 @@ fn partitions_of(topics: &[&Arc<Topic>], counts: Vec<JobCounts>) -> Vec<Partitio
 /// Counts the jobs of the groups `ids`, in that order, in the topics that the caller may describe. Each leader gets one
 /// question for them all.
 pub(crate) async fn measure(caller: &Caller, ids: &[String]) -> Vec<Result<QueueJobs, ServiceError>> {
-    let (image, deadline) = (&caller.node.directory.image(), caller.host.instant().after(ASKING_TIME));
+    let image = &caller.node.directory.image();
+    let deadline = caller.host.instant().after(ASKING_TIME);
     let may_see = |topic: &Topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name);
     let ask = |id: String| async move {
         if caller.host.instant() < deadline { counts(caller, &id).await } else { Err(unanswered(&id, "timed out")) }
@@ -237,7 +241,8 @@ pub(crate) async fn measure(caller: &Caller, ids: &[String]) -> Vec<Result<Queue
             let (mut visible, hidden): (Vec<&Arc<Topic>>, Vec<_>) =
                 topics.into_iter().filter_map(|topic| image.topic_by_id(topic)).partition(|topic| may_see(topic));
             visible.sort_unstable_by(|left, right| left.name.cmp(&right.name));
-            let (has_group, partitions) = (counts.is_some(), partitions_of(&visible, counts.unwrap_or_default()));
+            let has_group = counts.is_some();
+            let partitions = partitions_of(&visible, counts.unwrap_or_default());
             QueueJobs { has_group, has_hidden: !hidden.is_empty(), partitions, letters: None }
         }));
     }

@@ -165,7 +165,8 @@ async fn ask_older_release(caller: &Caller, asked: &Query<Offset>) -> Answer {
     let (starts, ends) = join(offsets(caller, &wanted, EARLIEST), offsets(caller, &wanted, LATEST)).await;
     let answer = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
         let key = named(partition)?;
-        let (start, end) = (*starts.get(&key)?, *ends.get(&key)?);
+        let start = *starts.get(&key)?;
+        let end = *ends.get(&key)?;
         let found = |offset: &Offset| Found { next: start.max(*offset).min(end), timestamp: None };
         Some((end, offsets.iter().map(found).collect()))
     };
@@ -183,7 +184,8 @@ where
     let deadline = caller.host.instant().after(SEARCH_TIME);
     let asked = Arc::new(caller.host.work(Pool::Blocking, move || from_json::<Query<P>>(&body)).await??);
     loop {
-        let (user, asked) = (caller.clone(), Arc::clone(&asked));
+        let user = caller.clone();
+        let asked = Arc::clone(&asked);
         let round = move || {
             let mut downloads = Downloads::default();
             let one = |(partition, places): &(TopicPartition, BTreeSet<P>)| {
@@ -211,7 +213,8 @@ async fn await_store(caller: &Caller, downloads: Downloads, deadline: Instant) -
     /// No connection has this id, and only one question reads logs at a time.
     const WAITER: u64 = u64::MAX;
     let Some(awaited) = downloads.awaited else { return false };
-    let (reader, now) = (&caller.node.remote, caller.host.instant());
+    let reader = &caller.node.remote;
+    let now = caller.host.instant();
     let Some(time) = deadline.since(now).checked_sub(LOCAL_SEARCH_RESERVE).filter(|_| !awaited.is_empty()) else {
         return false;
     };
@@ -227,11 +230,14 @@ fn search<F>(
     deadline: Instant,
     read: impl FnOnce(&mut Reading<'_>) -> Vec<F>,
 ) -> Option<(Offset, Vec<F>)> {
-    let (image, view) = (caller.node.directory.image(), caller.node.directory.partition(partition)?);
+    let image = caller.node.directory.image();
+    let view = caller.node.directory.partition(partition)?;
     let topic = image.topic_by_id(partition.topic)?;
     // A high watermark that is read before this flag may be from before the leader knew it.
     let is_known = view.leader_epoch().is_some() && view.reports_latest();
-    let (now, start, end) = (caller.host.instant(), view.log.log_start(), view.log.high_watermark());
+    let now = caller.host.instant();
+    let start = view.log.log_start();
+    let end = view.log.high_watermark();
     if !is_known || view.hides(end) || !caller.may(Operation::Describe, ResourceType::Topic, &topic.name) {
         return None;
     }
@@ -257,14 +263,16 @@ fn first_unread(reading: &mut Reading<'_>, offset: Offset) -> Found {
 
 fn backlog(reading: &mut Reading<'_>, place: Place) -> Backlog {
     let Reading { log, time_left, now, start, end, .. } = *reading;
-    let (mut from, stable) = (start.max(place.next), log.view.last_stable_offset().min(end));
+    let mut from = start.max(place.next);
+    let stable = log.view.last_stable_offset().min(end);
     let mut scanned = Backlog::default();
     if reading.is_scheduled || place.letters_of.is_some() {
         // Half of the time is left for the first jobs of the other partitions.
         let has_time = || time_left() > SEARCH_TIME / 2;
         let in_log = Place { next: from, ..place };
         let scan = reading.findings.scans.advance(now, log, in_log, stable, has_time, reading.remote);
-        (from, scanned) = (scan.next, scan.backlog());
+        from = scan.next;
+        scanned = scan.backlog();
     }
     let rest = first_unread(reading, from);
     let first_due = place.first_due.map(|offset| first_unread(reading, offset));

@@ -58,8 +58,11 @@ impl Lag {
     /// Adds up the records, and takes the greatest age. With an unknown part, the others give a lower bound, so that one
     /// partition cannot hide a group that is far behind. A bound of 0 says nothing, and is unknown.
     pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
-        let (mut records, mut seconds, mut at_most) = (0_i64, 0.0_f64, false);
-        let (mut lacks_records, mut lacks_seconds) = (false, false);
+        let mut records = 0_i64;
+        let mut seconds = 0.0_f64;
+        let mut at_most = false;
+        let mut lacks_records = false;
+        let mut lacks_seconds = false;
         for part in parts {
             records = records.saturating_add(part.records.unwrap_or(0));
             seconds = seconds.max(part.seconds.unwrap_or(0.0));
@@ -127,7 +130,8 @@ fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchR
     let image = caller.node.directory.image();
     let blank = |name: &str, number: i32| {
         let topic = image.topic(name).filter(|topic| topic.assignment(number).is_some())?;
-        let (topic, partition) = (Arc::clone(&topic.name), TopicPartition::new(topic.id, number));
+        let partition = TopicPartition::new(topic.id, number);
+        let topic = Arc::clone(&topic.name);
         let position =
             Position { topic, partition, committed: None, metadata: None, member: None, unread: None, jobs: None };
         Some(((Arc::clone(&position.topic), number), position))
@@ -186,12 +190,14 @@ mod tests {
 
     #[test]
     fn a_total_has_all_records_and_the_greatest_age_or_is_a_lower_bound() {
-        let (read, behind) = (lag(Some(9), Some((10, None))), lag(Some(3), Some((3, Some(90_000)))));
+        let read = lag(Some(9), Some((10, None)));
+        let behind = lag(Some(3), Some((3, Some(90_000))));
         let uncommitted = lag(None, Some((0, Some(40_000))));
         let total = Lag::total([read, behind, uncommitted].into_iter());
         assert_eq!(read, Lag { records: Some(0), seconds: Some(0.0), ..Lag::default() });
         assert_eq!(total, Lag { records: Some(17), seconds: Some(60.0), at_most: true, ..Lag::default() });
-        let (leaderless, timeless) = (lag(Some(3), None), lag(Some(3), Some((3, Some(0)))));
+        let leaderless = lag(Some(3), None);
+        let timeless = lag(Some(3), Some((3, Some(0))));
         let bound = Lag::total([behind, leaderless].into_iter());
         assert_eq!(bound, Lag { records_at_least: true, seconds_at_least: true, ..behind });
         assert_eq!((Lag::total([bound, read].into_iter()), bound.all_records()), (bound, None));

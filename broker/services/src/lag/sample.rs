@@ -57,7 +57,8 @@ pub struct QueueSample {
 
 impl QueueSample {
     fn new(image: &Image, id: String, jobs: &QueueJobs, now: Timestamp) -> Self {
-        let (waiting, awaiting) = (jobs.waiting(now), jobs.count(|it| it.dead));
+        let waiting = jobs.waiting(now);
+        let awaiting = jobs.count(|it| it.dead);
         let delayed: i64 = jobs.partitions.iter().map(PartitionJobs::delayed).sum();
         Self {
             id,
@@ -103,7 +104,8 @@ async fn own_groups(broker: &Caller) -> Result<Vec<Group>, ServiceError> {
 
 /// Returns the lag of this broker's groups, and its queues. A group that is deleted or moves meanwhile is left out.
 pub(crate) async fn sample(broker: &Caller) -> Result<(Vec<GroupLag>, Vec<QueueSample>), ServiceError> {
-    let (mut groups, image) = (own_groups(broker).await?, broker.node.directory.image());
+    let mut groups = own_groups(broker).await?;
+    let image = broker.node.directory.image();
     let ids = own_queues(broker, &image, &groups);
     let measured = jobs::measure(broker, &ids).await;
     let queues: BTreeMap<_, _> = ids.into_iter().zip(measured).filter_map(|(id, it)| Some((id, it.ok()?))).collect();

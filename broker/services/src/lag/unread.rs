@@ -66,9 +66,11 @@ impl UnreadCache {
             return Found { next: end, timestamp: None };
         }
         if self.begun.is_none_or(|begun| now.since(begun) >= CACHE_TTL) {
-            (self.previous, self.begun) = (std::mem::take(&mut self.current), Some(now));
+            self.previous = std::mem::take(&mut self.current);
+            self.begun = Some(now);
         }
-        let (key, stable) = ((partition, from), log.last_stable_offset());
+        let key = (partition, from);
+        let stable = log.last_stable_offset();
         let known = self.current.get(&key).or_else(|| self.previous.get(&key)).copied();
         let known =
             known.filter(|(found, at)| found.next <= end && !(is_compacted && now.since(*at) > COMPACTED_VALIDITY));
@@ -129,7 +131,8 @@ pub(super) fn search(
         if slice.next <= next {
             break;
         }
-        (next, max_bytes) = (slice.next, READ_BYTES);
+        next = slice.next;
+        max_bytes = READ_BYTES;
     }
     Found { next: next.min(end), timestamp: None }
 }
@@ -201,13 +204,16 @@ mod tests {
         }
 
         fn end(&mut self, id: i64, outcome: TransactionOutcome) {
-            let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+            let producer = Producer { id, epoch: 0 };
+            let flow = TransactionFlow::V1;
             let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
             self.0.append_marker(marker, 1, Now::default()).expect("appended");
         }
 
         fn find_at(&mut self, second: u64, is_compacted: bool, from: Offset, has_time: bool) -> (Offset, Option<i64>) {
-            let (view, end, now) = (self.0.view(), self.0.log_end(), Instant::from_micros(second * 1_000_000));
+            let view = self.0.view();
+            let end = self.0.log_end();
+            let now = Instant::from_micros(second * 1_000_000);
             view.set_high_watermark(end);
             let log = PartitionLog { partition: PARTITION, view: &view, is_compacted };
             let found = self.1.find(now, log, from, end, || has_time, &mut |_, _, _| None);
@@ -247,9 +253,12 @@ mod tests {
 
     #[test]
     fn a_scan_finds_overdue_jobs_behind_delayed_ones_and_reads_each_once() {
-        let (mut leader, mut scans) = (Leader::new(), Scans::default());
+        let mut leader = Leader::new();
+        let mut scans = Scans::default();
         let mut scan = |leader: &Leader, wall: Timestamp, has_time: bool| {
-            let (view, end, now) = (leader.0.view(), leader.0.log_end(), Now { wall, ..Now::default() });
+            let view = leader.0.view();
+            let end = leader.0.log_end();
+            let now = Now { wall, ..Now::default() };
             view.set_high_watermark(end);
             let log = PartitionLog { partition: PARTITION, view: &view, is_compacted: false };
             let place = Place { next: 1, ..Place::default() };

@@ -106,8 +106,8 @@ pub(crate) async fn run(broker: Caller) {
         broker.host.sleep(PAUSE).await;
         for id in coordinated(&broker, round == 0) {
             let read = counts(&broker, &id).await.ok().flatten().unwrap_or_default();
-            let (read, image) =
-                (BTreeSet::from_iter(read.iter().map(|it| it.partition.topic)), broker.node.directory.image());
+            let read = BTreeSet::from_iter(read.iter().map(|it| it.partition.topic));
+            let image = broker.node.directory.image();
             let names: BTreeSet<String> =
                 read.iter().filter_map(|topic| image.topic_by_id(*topic)).map(|it| it.name.to_string()).collect();
             // A listed topic has jobs before any worker reads it.

@@ -124,7 +124,8 @@ pub(super) async fn dead_letters(caller: &Caller, id: &str, name: &str) -> Resul
 /// Reads what the metadata say about a queue.
 pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
     let image = caller.node.directory.image();
-    let (own, is_finalized) = (image.group_configs().get(id), image.membership().supports(Feature::SlowJobs));
+    let own = image.group_configs().get(id);
+    let is_finalized = image.membership().supports(Feature::SlowJobs);
     let firsts = queue.partitions.iter().filter(|one| one.partition.partition == 0);
     let (mirrors, topics): (Vec<&Arc<Topic>>, Vec<_>) =
         firsts.filter_map(|one| image.topic_by_id(one.partition.topic)).partition(|topic| topic.is_mirror());
@@ -156,7 +157,8 @@ pub(super) fn facts(caller: &Caller, id: &str, queue: &QueueJobs) -> Facts {
 }
 
 fn describe(caller: &Caller, id: &str, queue: &QueueJobs) -> Queue {
-    let (image, facts) = (caller.node.directory.image(), facts(caller, id, queue));
+    let image = caller.node.directory.image();
+    let facts = facts(caller, id, queue);
     let row = |one: &PartitionJobs| {
         let jobs = Jobs {
             waiting: one.waiting(),
@@ -166,7 +168,8 @@ fn describe(caller: &Caller, id: &str, queue: &QueueJobs) -> Queue {
             awaiting_dead_letter: one.count(|it| it.dead),
             oldest_due_seconds: one.lag(facts.now).seconds,
         };
-        let (topic, partition) = (one.topic.to_string(), one.partition.partition);
+        let topic = one.topic.to_string();
+        let partition = one.partition.partition;
         QueuePartition { topic, partition, jobs, next_due: one.next_due() }
     };
     let waiting = queue.waiting(facts.now);
@@ -241,7 +244,8 @@ pub fn list_queues(caller: Caller) -> Reply<'static, Vec<Queue>> {
 
 /// Tells why jobs of the topic `name` do not move, and why dead letters for it are not written.
 pub(crate) async fn notes_of_topic(caller: &Caller, name: &str) -> Vec<String> {
-    let (image, ids) = (caller.node.directory.image(), ids(caller));
+    let image = caller.node.directory.image();
+    let ids = ids(caller);
     let of_group = async |id: &String| {
         let is_target = dead_letter_topic_name(&image, id).is_some_and(|target| target == name);
         let found = counts(caller, id).await.ok().flatten().unwrap_or_default();
@@ -252,7 +256,8 @@ pub(crate) async fn notes_of_topic(caller: &Caller, name: &str) -> Vec<String> {
         });
         found
             .flat_map(|(topic, it)| {
-                let (topic, counts) = (topic.into(), Some(it.clone()));
+                let topic = topic.into();
+                let counts = Some(it.clone());
                 stalls::of_counts(&PartitionJobs { topic, partition: it.partition, counts, backlog: None })
             })
             .take(3)

@@ -111,7 +111,8 @@ impl Run<'_> {
         }
         let image = self.caller.node.directory.image();
         let origin = || {
-            let (name, number) = (dead_letter.about("topic")?, dead_letter.about("partition")?.parse().ok()?);
+            let name = dead_letter.about("topic")?;
+            let number = dead_letter.about("partition")?.parse().ok()?;
             Some((name, number, dead_letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
         };
         let Some((name, number, offset)) = origin() else { return Ok(Found::Lost) };
@@ -125,7 +126,8 @@ impl Run<'_> {
             return Ok(Found::refused(text));
         };
         if self.read.iter().all(|it| it.partition.topic != topic.id) {
-            let (name, id) = (&topic.name, self.id);
+            let name = &topic.name;
+            let id = self.id;
             let text = format!(
                 "letter {} is from topic {name}, which {id} does not read; start a worker first",
                 dead_letter.offset
@@ -170,8 +172,11 @@ impl Run<'_> {
     ) -> (usize, Result<(), ServiceError>) {
         let (topic, partition) = place;
         let limit = self.caller.node.directory.image().topic(topic).map_or(0, |it| it.settings.max_message_bytes);
-        let (limit, now) = (usize::try_from(limit).unwrap_or(0), self.caller.host.now().wall);
-        let (mut batch, mut jobs, mut count) = (BatchBuilder::new(now, Codec::None), jobs.map(fields).peekable(), 0);
+        let limit = usize::try_from(limit).unwrap_or(0);
+        let now = self.caller.host.now().wall;
+        let mut batch = BatchBuilder::new(now, Codec::None);
+        let mut jobs = jobs.map(fields).peekable();
+        let mut count = 0;
         while let Some(job) = jobs.next_if(|job| count == 0 || batch.size() + job.max_size() <= limit) {
             batch.append(now, &job);
             count += 1;
@@ -208,8 +213,9 @@ impl Run<'_> {
         from: &mut Offset,
         end: Offset,
     ) -> Result<(), ServiceError> {
-        let (begun, (dead_letters, mut next), mut jobs) =
-            (*from, fetch(self.ask, topic, partition, *from, FETCH_BYTES).await?, Vec::new());
+        let begun = *from;
+        let (dead_letters, mut next) = fetch(self.ask, topic, partition, *from, FETCH_BYTES).await?;
+        let mut jobs = Vec::new();
         for dead_letter in dead_letters
             .into_iter()
             .filter(|dead_letter| dead_letter.offset < end && dead_letter.about("group") == Some(self.id))
@@ -228,7 +234,8 @@ impl Run<'_> {
                 }
             }
         }
-        let (mut rest, mut most) = (&jobs[..], usize::MAX);
+        let mut rest = &jobs[..];
+        let mut most = usize::MAX;
         while let Some((dead_letter, first)) = rest.first() {
             *from = dead_letter.offset;
             if self.step.is_over() && *from > begun {
@@ -279,7 +286,9 @@ impl Run<'_> {
     ) -> Result<Offset, ServiceError> {
         // Only reading tells the letters of two queues apart.
         let discards = self.asked.discard && !is_shared(&self.caller.node.directory.image(), self.id, name);
-        let (broker, group, retry_budget) = (self.caller.as_broker(), redrive_group(self.id), self.ask.retry_budget);
+        let broker = self.caller.as_broker();
+        let group = redrive_group(self.id);
+        let retry_budget = self.ask.retry_budget;
         let store = async |next| {
             retry_budget.read(async || set_starts(&broker, &group, &[(name, partition, next)]).await).await
         };
@@ -287,7 +296,8 @@ impl Run<'_> {
             // No job is sent unless the progress can be stored.
             store(if discards { end } else { from }).await?;
             if discards {
-                (self.done.discarded, from) = (self.done.discarded + end - from, end);
+                self.done.discarded = self.done.discarded + end - from;
+                from = end;
             }
         }
         while from < end && !self.step.is_over() {
@@ -328,7 +338,8 @@ fn fields(job: &OwnedRecord) -> RecordFields<'_, impl Iterator<Item = (&[u8], Op
 
 /// If `topic` is a restored copy of the one that a dead letter names: the time of the point, or 0 without one.
 fn restored_at(topic: &Topic, dead_letter: &OwnedRecord) -> Option<i64> {
-    let (ids, source) = (dead_letter.about("topic.id")?, topic.tiering.folder.as_ref()?.source.as_ref()?);
+    let ids = dead_letter.about("topic.id")?;
+    let source = topic.tiering.folder.as_ref()?.source.as_ref()?;
     let is_named = |folder: &str| topic_of_folder(folder).is_some_and(|id| ids.contains(&id.to_string()));
     source.history().find(|(folder, _)| is_named(folder)).map(|(_, at)| millrace_backup::taken_at(&at).unwrap_or(0))
 }
@@ -336,7 +347,8 @@ fn restored_at(topic: &Topic, dead_letter: &OwnedRecord) -> Option<i64> {
 fn permit(caller: &Caller, id: &str) -> Result<(), ServiceError> {
     caller.require(Operation::Read, ResourceType::Group, id)?;
     // The broker writes the progress in its own name, which must not reach the group of another owner.
-    let (image, progress) = (caller.node.directory.image(), redrive_group(id));
+    let image = caller.node.directory.image();
+    let progress = redrive_group(id);
     let owner = image.resource_owner(ResourceType::Group, &progress);
     let is_foreign = owner.is_some() && owner != image.resource_owner(ResourceType::Group, id);
     if is_foreign && image.security().acls().sets_group_apart(&progress, id) {
@@ -362,7 +374,8 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
         let _turn = (turns.take(&caller).await, lock.lock().await);
         // The ACLs may have changed during the wait.
         permit(&caller, &id)?;
-        let (left, read) = (dead_letters(&caller, &id, &name).await?, counts(&caller, &id).await?.unwrap_or_default());
+        let left = dead_letters(&caller, &id, &name).await?;
+        let read = counts(&caller, &id).await?.unwrap_or_default();
         let leaders = &|name: &str, partition| leader(&caller, name, partition);
         let ask = LeaderClient {
             brokers: &CallerClient::new(&caller),

@@ -167,7 +167,8 @@ async fn set_up_topic(caller: &Caller, id: &str, name: &str, wanted: &NewQueue) 
 /// The changes of the group's settings.
 fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> Changes {
     let image = caller.node.directory.image();
-    let (layers, own) = (image.layers(), image.group_configs().get(id));
+    let layers = image.layers();
+    let own = image.group_configs().get(id);
     let legal = |dead_letter: char| {
         if dead_letter.is_ascii_alphanumeric() || "._-".contains(dead_letter) { dead_letter } else { '_' }
     };
@@ -177,7 +178,8 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> Changes {
         // Other ids could have the same legal form.
         name += &format!("-{:08x}", crc32c(id.as_bytes()));
     }
-    let (usual, of_team) = (format!("{}{name}", prefix.as_deref().unwrap_or("dlq.")), format!("{name}.dlq"));
+    let usual = format!("{}{name}", prefix.as_deref().unwrap_or("dlq."));
+    let of_team = format!("{name}.dlq");
     let may_write = |name: &str| caller.may(Operation::Write, ResourceType::Topic, name);
     let is_of_team = !may_write(&usual) && may_write(&of_team) && is_allowed_name(&image, &of_team);
     let defaults = [
@@ -206,8 +208,10 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
             let text = format!("{id} is a consumer group; choose another id for the queue");
             return Err(ServiceError::new(StatusCode::CONFLICT, "GROUP_ID_NOT_FOUND", text));
         }
-        let (read, image) = (read.unwrap_or_default(), caller.node.directory.image());
-        let (name, mut changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
+        let read = read.unwrap_or_default();
+        let image = caller.node.directory.image();
+        let name = topic_of(&image, &id, &wanted, &read)?;
+        let mut changes = settings(&caller, &id, &wanted);
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
         check_order(&image, &id, &name, &wanted)?;
         let force = wanted.force && image.membership().supports(Feature::SlowJobs);
@@ -270,7 +274,8 @@ fn check_order(image: &Image, id: &str, name: &str, wanted: &NewQueue) -> Result
 
 /// The surprises of a set-up on the topic `name`. `before` and `read` are the metadata and the group's state before it.
 async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, read: &[JobCounts]) -> Vec<String> {
-    let (image, id) = (caller.node.directory.image(), queue.id.as_str());
+    let image = caller.node.directory.image();
+    let id = queue.id.as_str();
     let Some(topic) = image.topic(name) else { return Vec::new() };
     let mut found = Vec::from_iter(topic.settings.compact.then(|| format!("Topic {name} {COMPACTED}.")));
     let is_described = queue.partitions.iter().any(|it| it.topic == name);
@@ -412,7 +417,8 @@ pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply
     Box::pin(async move {
         caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
         describe_queue(caller.clone(), id.clone()).await?;
-        let (exists, image) = (counts(&caller, &id).await?.is_some(), caller.node.directory.image());
+        let exists = counts(&caller, &id).await?.is_some();
+        let image = caller.node.directory.image();
         let own = image.group_configs().get(&id);
         let mut removal: Changes = own.into_iter().flat_map(derived::own).map(|(key, _)| (key, None)).collect();
         if exists {
@@ -422,8 +428,8 @@ pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply
             alter_group(&caller, &id, removal.clone(), true).await.map_err(name_force)?;
         }
         // Once the group is gone, the guard takes all records for unfinished jobs.
-        let (mut off, is_guarded) =
-            (Changes::new(), image.is_queue(&id) && image.membership().supports(Feature::SlowJobs));
+        let mut off = Changes::new();
+        let is_guarded = image.is_queue(&id) && image.membership().supports(Feature::SlowJobs);
         let mut again = lift(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut off);
         if let Some(again) = &mut again {
             // Without topics, no HTTP worker brings the group back.

@@ -90,7 +90,8 @@ pub(super) fn undecided(facts: &Facts, it: &PartitionJobs) -> i64 {
 
 /// The whole seconds for which the oldest job has waited, if it is late and a worker could take one.
 fn lateness(facts: &Facts, it: &PartitionJobs) -> Option<u64> {
-    let (counts, backlog) = (it.counts.as_ref()?, it.backlog.as_ref()?);
+    let counts = it.counts.as_ref()?;
+    let backlog = it.backlog.as_ref()?;
     let admits = !counts.is_full && counts.room != DelayCapacity::Full && !backlog.is_unreadable;
     let is_offered = counts.free > 0 || (admits && backlog.due > undecided(facts, it));
     it.lag(facts.now).seconds.filter(|seconds| is_offered && *seconds >= LATE).map(|seconds| seconds as u64)
@@ -265,7 +266,8 @@ fn back_off(_: &Facts, it: &PartitionJobs) -> Option<String> {
 }
 
 fn idle_workers(facts: &Facts, it: &PartitionJobs) -> Option<String> {
-    let (counts, late) = (it.counts.as_ref()?, lateness(facts, it)?);
+    let counts = it.counts.as_ref()?;
+    let late = lateness(facts, it)?;
     (counts.idle_workers > 0 && counts.running == 0).then(|| {
         format!(
             "A job of {it} has been due for {late} s, but {} idle worker(s) take none. If this lasts, check that \
@@ -276,7 +278,8 @@ fn idle_workers(facts: &Facts, it: &PartitionJobs) -> Option<String> {
 }
 
 fn busy_workers(facts: &Facts, it: &PartitionJobs) -> Option<String> {
-    let (counts, late) = (it.counts.as_ref()?, lateness(facts, it)?);
+    let counts = it.counts.as_ref()?;
+    let late = lateness(facts, it)?;
     (counts.workers > 0 && counts.idle_workers == 0).then(|| {
         format!("A job of {it} has been due for {late} s, and all {} worker(s) are busy. Add workers.", counts.workers)
     })

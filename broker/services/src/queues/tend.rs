@@ -43,9 +43,11 @@ async fn prepare(caller: &Caller, id: &str, operation: Operation) -> Result<Queu
         let text = "this command needs a finalized upgrade: run `millrace cluster finalize`".to_owned();
         return Err(ServiceError::new(StatusCode::CONFLICT, "UNSUPPORTED_VERSION", text));
     }
-    let (queue, image) = (measure(caller, id).await?, caller.node.directory.image());
+    let queue = measure(caller, id).await?;
+    let image = caller.node.directory.image();
     if queue.has_hidden {
-        let (user, unnamed) = (&caller.requester.principal, format!("of queue {id}"));
+        let user = &caller.requester.principal;
+        let unnamed = format!("of queue {id}");
         return Err(ServiceError::denied(user, Operation::Read, ResourceType::Topic, &unnamed));
     }
     for one in queue.partitions.iter().filter(|one| one.partition.partition == 0) {
@@ -80,8 +82,11 @@ const fn unfinished(it: &JobCounts) -> i64 {
 pub fn purge(caller: Caller, id: String) -> Reply<'static, Purged> {
     Box::pin(async move {
         let queue = prepare(&caller, &id, Operation::Delete).await?;
-        let (facts, mut ends, mut epochs) = (facts(&caller, &id, &queue), BTreeMap::new(), BTreeMap::new());
-        let (mut before, mut remaining) = (queue.count(unfinished), 0);
+        let facts = facts(&caller, &id, &queue);
+        let mut ends = BTreeMap::new();
+        let mut epochs = BTreeMap::new();
+        let mut before = queue.count(unfinished);
+        let mut remaining = 0;
         for one in &queue.partitions {
             let (Some(backlog), Some(leader)) = (&one.backlog, caller.node.directory.leader(&one.partition)) else {
                 let text = format!("{one} has no leader that answers; nothing was changed");

@@ -41,7 +41,8 @@ pub(super) async fn append(
     wait: Duration,
 ) -> Result<Offset, ServiceError> {
     request.topic_data.iter_mut().for_each(|data| data.topic_id = topic.public_id.0);
-    let (mutes, retry_budget) = (&topic.caller.records.produces, RetryBudget::new(&topic.caller, TIMEOUT));
+    let mutes = &topic.caller.records.produces;
+    let retry_budget = RetryBudget::new(&topic.caller, TIMEOUT);
     topic.wait_for_quota(mutes, topic.now().after(TIMEOUT)).await?;
     let leader = topic.wait_for_leader(partition, retry_budget).await?;
     let response = topic.caller.ask_within(leader, &request, VERSION, CALL_TIMEOUT + wait).await;

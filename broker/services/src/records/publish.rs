@@ -89,7 +89,8 @@ pub(crate) enum RecordResult {
 pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Bytes> {
     Box::pin(async move {
         let NewRecords { records, key_schema, value_schema } = crate::input::read(&body)?;
-        let (topic, mut encoders) = (Topic::open(caller, &name)?, Encoders::default());
+        let topic = Topic::open(caller, &name)?;
+        let mut encoders = Encoders::default();
         for (part, chosen) in Part::BOTH.into_iter().zip([key_schema, value_schema]) {
             let Some(SchemaChoice { subject, version, id, message, avro_json }) = chosen else { continue };
             let choice = Choice { subject, version, id, message, strategy: None, is_avro_json: avro_json };
@@ -99,13 +100,16 @@ pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Byte
             };
             encoders.0[part as usize] = Some(found.map_err(unusable)?);
         }
-        let (host, is_slow) = (Arc::clone(&topic.caller.host), encoders.0.iter().any(Option::is_some));
-        let (began, bytes) = (host.now(), Cell::new(0));
+        let host = Arc::clone(&topic.caller.host);
+        let is_slow = encoders.0.iter().any(Option::is_some);
+        let began = host.now();
+        let bytes = Cell::new(0);
         let convert = move |document: Box<RawValue>, record| {
             let record = form::read(checked(document.get().as_bytes())?, record, began.wall, &encoders)?;
             bytes.set(bytes.get() + record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>());
             if is_slow && (bytes.get() > ENCODED_BYTES_MAX || host.instant().since(began.instant) > ENCODING_TIME) {
-                let (mib, seconds) = (ENCODED_BYTES_MAX >> 20, ENCODING_TIME.as_secs());
+                let mib = ENCODED_BYTES_MAX >> 20;
+                let seconds = ENCODING_TIME.as_secs();
                 return Err(format!("the encoding takes more than {mib} MiB or {seconds} s; send fewer records"));
             }
             Ok(record)

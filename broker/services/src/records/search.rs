@@ -106,7 +106,8 @@ pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Rep
             deadline: topic.now().after(TIME_LIMIT),
         };
         let source = Source::new(topic, query.is_committed);
-        let (from, to) = (query.from.unwrap_or(Start::Beginning), query.to.unwrap_or(Start::End));
+        let from = query.from.unwrap_or(Start::Beginning);
+        let to = query.to.unwrap_or(Start::End);
         let unreachable = source.begin(&mut cursor, query.cursor.is_none(), from, to).await?;
         let ranges = cursor.unread.iter().filter_map(|(partition, range)| Some((*partition, range.clone()?))).collect();
         let found = scan(&source, &ranges, goal, &mut place).await?;

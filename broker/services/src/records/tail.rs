@@ -136,14 +136,16 @@ impl Subscription {
         Box::pin(async move {
             let Self { topic, query, mut cursor, watch } = self;
             let place = topic.take(Purpose::Tail).await?;
-            let (from, began) = (query.from.unwrap_or(Start::End), topic.caller.host.now().wall);
+            let from = query.from.unwrap_or(Start::End);
+            let began = topic.caller.host.now().wall;
             let mut source = Source::new(topic, query.is_committed);
             source.begin(&mut cursor, query.cursor.is_none(), from, Start::Beginning).await?;
             // From now on, the next round is the next attempt.
             source.retry_budget = Duration::ZERO;
             // The end of a partition that answers later would hide the records that have arrived meanwhile.
             let from = if from == Start::End { Start::Time(began) } else { from };
-            let (filter, follows_topic) = (Arc::new(query.filter), query.partitions.is_empty());
+            let filter = Arc::new(query.filter);
+            let follows_topic = query.partitions.is_empty();
             let tail = Tail {
                 source,
                 client,
@@ -166,7 +168,9 @@ impl Subscription {
 
 impl Tail {
     async fn run(mut self) {
-        let (mut events, mut written, mut is_behind) = (String::new(), Instant::ZERO, true);
+        let mut events = String::new();
+        let mut written = Instant::ZERO;
+        let mut is_behind = true;
         // With an id from the start, a client that reconnects before the first record misses nothing.
         self.report_position(&mut events);
         let (reason, message) = loop {
@@ -218,7 +222,8 @@ impl Tail {
 
     /// Appends the events for the records that are new.
     async fn round(&mut self, events: &mut String) -> Result<Stopped, ServiceError> {
-        let (source, mut unreachable) = (&self.source, Reasons::new());
+        let source = &self.source;
+        let mut unreachable = Reasons::new();
         let known = self.cursor.unread.keys().next_back().map_or(0, |last| last + 1);
         let added = (known..source.topic.partitions()?).filter(|_| self.follows_topic);
         self.cursor.unread.extend(added.map(|partition| (partition, Some(0..0))));

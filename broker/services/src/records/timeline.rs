@@ -50,9 +50,11 @@ pub(crate) struct TimelineSpan {
 pub fn timeline(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, Timeline> {
     Box::pin(async move {
         let query = Query::of(&pairs, caller.host.now().wall)?;
-        let (from, to) = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
+        let from = time(query.from, Start::Beginning)?;
+        let to = time(query.to, Start::End)?;
         let source = Source::new(Topic::open(caller, &name)?, false);
-        let (partitions, mut unreachable) = (query.partitions_of(&source.topic)?, Reasons::new());
+        let partitions = query.partitions_of(&source.topic)?;
+        let mut unreachable = Reasons::new();
         let _place = source.topic.take(Purpose::Timeline).await?;
         let counting = count(&source, partitions, from, to, &mut unreachable);
         let spans = source.topic.caller.host.within(TIME_LIMIT, counting).await.ok_or_else(|| {
@@ -91,7 +93,8 @@ async fn count(
     let edge = |span: i64| from.saturating_add((length * i128::from(span) / i128::from(SPANS)) as i64);
     let mut spans = Vec::new();
     for span in 0..SPANS {
-        let (from_ms, to_ms) = (edge(span), edge(span + 1));
+        let from_ms = edge(span);
+        let to_ms = edge(span + 1);
         // A partition whose next record lies behind the span has none in it, and needs no lookup.
         let due: BTreeMap<_, _> = firsts.extract_if(.., |_, (_, time)| *time < to_ms.min(to)).collect();
         let mut records = 0;

@@ -100,7 +100,8 @@ impl Topic {
 
     /// Takes a place for the user, or fails with 429. A known wait for a quota comes first, so it holds no place.
     pub(super) async fn take(&self, purpose: Purpose) -> Result<Place, ServiceError> {
-        let (records, deadline) = (&self.caller.records, self.now().after(TIMEOUT));
+        let records = &self.caller.records;
+        let deadline = self.now().after(TIMEOUT);
         match purpose {
             Purpose::Acquire => self.wait_for_quota(&records.produces, deadline).await?,
             Purpose::List => self.wait_for_quota(&records.reads, deadline).await?,

@@ -46,7 +46,8 @@ pub(super) async fn produce<T: Send + 'static>(
     is_slow: bool,
     convert: impl Fn(T, ProducerRecord) -> Result<ProducerRecord, String> + Send + 'static,
 ) -> Result<Vec<Outcome>, ServiceError> {
-    let (name, count) = (topic.name.clone(), documents.len());
+    let name = topic.name.clone();
+    let count = documents.len();
     let convert_all = move || {
         let one = |(at, document)| convert(document, ProducerRecord::to(name.clone())).map_err(|reason| (at, reason));
         documents.into_iter().enumerate().map(one).collect::<Result<Vec<_>, (usize, String)>>()
@@ -57,7 +58,8 @@ pub(super) async fn produce<T: Send + 'static>(
 }
 
 async fn write(topic: &Topic, records: Vec<ProducerRecord>) -> Result<Vec<Outcome>, ServiceError> {
-    let (began, retry_budget) = (topic.now(), RetryBudget::new(&topic.caller, TIMEOUT));
+    let began = topic.now();
+    let retry_budget = RetryBudget::new(&topic.caller, TIMEOUT);
     topic.wait_for_quota(&topic.caller.records.produces, began.after(TIMEOUT)).await?;
     let mut writer = Writer::new(topic, records)?;
     if has_conditions(topic, &writer.records) {
@@ -76,7 +78,8 @@ impl<'a> Writer<'a> {
         let [a, b, c, d, ..] = topic.caller.host.random();
         let drawn = (u32::from_be_bytes([a, b, c, d]) % count.max(1) as u32) as i32;
         let shared = (drawn..count).chain(0..drawn).find(|it| topic.leader(*it).is_some()).unwrap_or(drawn);
-        let (mut queues, mut outcomes) = (BTreeMap::<i32, VecDeque<usize>>::new(), BTreeMap::new());
+        let mut queues = BTreeMap::<i32, VecDeque<usize>>::new();
+        let mut outcomes = BTreeMap::new();
         for (at, record) in records.iter().enumerate() {
             let by_key = || record.key.as_ref().map(|key| partition_of_key(key, count as usize));
             let partition = record.partition.or_else(by_key).unwrap_or(shared);
@@ -92,7 +95,8 @@ impl<'a> Writer<'a> {
 
     /// Sends all records as one batch, so that a failed condition keeps each of them out.
     async fn all_or_nothing(self) -> Result<Vec<Outcome>, ServiceError> {
-        let (topic, records) = (self.topic, &self.records);
+        let topic = self.topic;
+        let records = &self.records;
         records.iter().filter_map(|record| record.partition).try_for_each(|named| topic.check_partition(named))?;
         let is_drawn = topic.partitions()? > 1 && records.iter().any(|it| it.partition.is_none() && it.key.is_none());
         let Some(&partition) = self.queues.keys().next().filter(|_| self.queues.len() == 1 && !is_drawn) else {
@@ -124,7 +128,8 @@ impl<'a> Writer<'a> {
             }
             Ok(()) => None,
         };
-        let (mut batches, mut sent) = (Vec::new(), BTreeMap::new());
+        let mut batches = Vec::new();
+        let mut sent = BTreeMap::new();
         for partition in self.queues.keys().copied().collect::<Vec<_>>() {
             match (&refusal, topic.leader(partition)) {
                 (Some((code, reason)), _) => self.give_up(partition, *code, reason),
@@ -140,8 +145,8 @@ impl<'a> Writer<'a> {
         if batches.is_empty() && !self.queues.is_empty() {
             retry_budget.pause().await;
         }
-        let (brokers, leaders) =
-            (&CallerClient::new(&topic.caller), &|_: &str, partition| Some(sent.get(&partition)?.0));
+        let brokers = &CallerClient::new(&topic.caller);
+        let leaders = &|_: &str, partition| Some(sent.get(&partition)?.0);
         let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         let Produced { answers, blamed, throttle_time_ms } = ask.produce(&topic.name, &batches, REPLICA_WAIT).await;
         topic.throttle(&topic.caller.records.produces, throttle_time_ms);

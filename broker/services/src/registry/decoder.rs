@@ -110,8 +110,9 @@ impl<'a> Lookup<'a> {
         let Some(worker) = self.worker else { return (Decoder::default(), true) };
         let otherwise =
             Some(format!("One answer decodes with at most {} schemas; read fewer records.", Decoder::IDS_MAX));
-        let (mut found, mut is_certain, mut seen) =
-            (Decoder { otherwise, ..Decoder::default() }, true, BTreeSet::new());
+        let mut found = Decoder { otherwise, ..Decoder::default() };
+        let mut is_certain = true;
+        let mut seen = BTreeSet::new();
         for name in names.into_iter().filter(|name| seen.insert(*name)).take(Decoder::IDS_MAX) {
             match self.schema(worker, name).await {
                 Ok(schema) => _ = found.schemas.insert(name, schema),
@@ -128,7 +129,8 @@ impl<'a> Lookup<'a> {
     async fn schema(&mut self, worker: Worker<'_>, name: Name) -> Result<(Id, Arc<Schema>), (String, bool)> {
         let (part, id) = name;
         loop {
-            let (wanted, access) = (SchemaSelector::InRecord(id, self.topic.to_owned(), part), access(self.caller));
+            let wanted = SchemaSelector::InRecord(id, self.topic.to_owned(), part);
+            let access = access(self.caller);
             let found = worker.ask(move |view| view.schema(&wanted, &access)).await;
             match (found.map_err(|busy| (busy.to_string(), false))?, self.is_current) {
                 (Ok(schema), _) => return Ok(schema),

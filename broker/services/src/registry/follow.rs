@@ -72,7 +72,8 @@ pub(super) async fn catch_up(caller: &Caller, worker: Worker<'_>) -> Result<(), 
         if outcome.as_ref().is_err_and(Refusal::is_unavailable) {
             worker.run(|registry| registry.is_loading().then(|| registry.reload())).await?;
         }
-        (round.number, round.failure) = (number, outcome.err());
+        round.number = number;
+        round.failure = outcome.err();
     }
     round.failure.clone().map_or(Ok(()), Err)
 }
@@ -93,7 +94,8 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
         replay(caller, worker, empty).await?;
         return Ok(());
     };
-    let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
+    let source = Some((log.topic, log.leader.epoch));
+    let end = log.offset(LATEST).await?;
     loop {
         let (from, is_loading) = worker.run(|registry| (registry.position(), registry.is_loading())).await?;
         // After a loss of committed records, a new leader's log may end at the same offset with other records.

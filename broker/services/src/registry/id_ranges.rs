@@ -54,7 +54,9 @@ pub(super) async fn record(caller: &Caller, ranges: SchemaIdRanges) -> Result<()
 
 /// Lets the ids leap if the log may have lost some, and returns the ranges. The caller leads `log`, and has caught up.
 pub(super) async fn leap(caller: &Caller, worker: Worker<'_>, log: &Log) -> Result<SchemaIdRanges, Refusal> {
-    let (known, epoch, cut) = (recorded(caller), log.leader.epoch, log.cut()?);
+    let known = recorded(caller);
+    let epoch = log.leader.epoch;
+    let cut = log.cut()?;
     let random = Random::seed(&caller.host.random().map(u64::from));
     let plan = move |registry: &mut Registry| {
         let view = registry.view();

@@ -114,7 +114,8 @@ impl Log {
     /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows
     /// all that its predecessors have committed.
     pub(super) async fn offset(&self, timestamp: i64) -> Result<Offset, Refusal> {
-        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let brokers = &CallerClient::new(&self.broker);
+        let leaders = &|_: &str, _| Some(self.leader);
         let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         Ok(ask
             .list_offsets(&[(SCHEMAS, 0)], timestamp, false)
@@ -125,7 +126,8 @@ impl Log {
     }
 
     pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {
-        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let brokers = &CallerClient::new(&self.broker);
+        let leaders = &|_: &str, _| Some(self.leader);
         let reads = [Read { partition: 0, offset: from.offset, last_epoch: from.epoch, max_bytes: PAGE_BYTES }];
         let limits = FetchLimits { max_bytes: PAGE_BYTES, wait: Duration::ZERO, is_committed: false };
         let mut fetched =
@@ -151,7 +153,8 @@ impl Log {
         let batch = batch.build().map_err(|error| Refusal::of(Code::Log, error.to_string()))?;
         // The base offset is the first field of a batch, and the checksum does not cover it.
         let batch = [&at.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat();
-        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let brokers = &CallerClient::new(&self.broker);
+        let leaders = &|_: &str, _| Some(self.leader);
         let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         let answer = ask.produce(SCHEMAS, &[(0, batch.into())], COMMIT_TIMEOUT).await.answers.remove(0);
         let Err(failure) = answer else { return Ok(()) };

@@ -30,7 +30,8 @@ pub(super) fn pool(caller: &Caller) -> Pool {
 
 /// Brings the charges up to date. That visits all versions, so it uses neither of the registry's threads.
 pub(super) async fn count(caller: &Caller, worker: Worker<'_>) -> Result<(), Refusal> {
-    let (broker, view) = (caller.as_broker(), worker.viewer());
+    let broker = caller.as_broker();
+    let view = worker.viewer();
     let job = move || {
         let mut charges = broker.state::<Mutex<Charges>>().lock();
         charges.update(&broker, &view());
@@ -40,7 +41,8 @@ pub(super) async fn count(caller: &Caller, worker: Worker<'_>) -> Result<(), Ref
 
 impl Charges {
     fn update(&mut self, broker: &Caller, view: &View) {
-        let (image, pool) = (broker.node.directory.image(), pool(broker));
+        let image = broker.node.directory.image();
+        let pool = pool(broker);
         let state = (view.extent(), image.epoch());
         if self.counted.replace(state) == Some(state) {
             return;
@@ -62,7 +64,8 @@ pub(super) async fn require_room(
     subject: &str,
     bytes: usize,
 ) -> Result<(), Refusal> {
-    let (pool, total) = (pool(caller), worker.run(|registry| registry.bytes()).await? + bytes);
+    let pool = pool(caller);
+    let total = worker.run(|registry| registry.bytes()).await? + bytes;
     // Up to three quarters even a lone owner has room, so most changes need no count.
     let is_privileged = crate::turns::owner(caller).is_privileged();
     if total <= if is_privileged { pool.size() } else { pool.size() / 4 * 3 } {

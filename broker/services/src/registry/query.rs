@@ -123,7 +123,9 @@ pub(crate) async fn encoder(caller: &Caller, topic: &str, part: Part, choice: Ch
     let image = caller.node.directory.image();
     let strategy = image.topic(topic).and_then(|it| Strategy::from_name(it.overrides.get(strategy_key(part))?));
     let choice = Choice { strategy, ..choice };
-    let (worker, topic, access) = (worker(caller)?, topic.to_owned(), access(caller));
+    let worker = worker(caller)?;
+    let topic = topic.to_owned();
+    let access = access(caller);
     catch_up(caller, worker).await?;
     let found = worker.parse(move |view| view.encoder(&topic, part, &choice, &access)).await?;
     found.map_err(|error| refusal(caller, error))

@@ -25,7 +25,8 @@ use crate::caller::Caller;
 /// `allow.everyone.if.no.acl.found` does not open the subjects that `_schemas` protects.
 fn topic<'a>(image: &Image, subject: &'a str) -> Option<&'a str> {
     topic_of(subject).or_else(|| {
-        let (acls, name) = (image.security().acls(), split(subject).1);
+        let acls = image.security().acls();
+        let name = split(subject).1;
         // The name of a record has no dash, so the topic of `TopicRecordNameStrategy` ends at the last one.
         let topic = name.rsplit_once('-').map(|(topic, _)| topic);
         match acls.topic_prefix(name) {
@@ -50,7 +51,8 @@ fn context_topic(image: &Image, subject: &str) -> Option<String> {
 
 /// Returns the topic on which the caller lacks `operation` for a subject or a context, if it does.
 pub(super) fn lacking(caller: &Caller, operation: Operation, subject: Option<&str>) -> Option<String> {
-    let (image, subject) = (caller.node.directory.image(), subject.unwrap_or_default());
+    let image = caller.node.directory.image();
+    let subject = subject.unwrap_or_default();
     let may = |topic: &str| caller.may(operation, ResourceType::Topic, topic);
     if topic_of(subject).is_none() && may(SCHEMAS) {
         return None;

@@ -68,7 +68,8 @@ async fn objections(
     worker: Worker<'_>,
     uses: &Arc<[SchemaUse]>,
 ) -> Result<Vec<Option<String>>, Refusal> {
-    let (generation, asked) = (broker.node.registered.generation(), Arc::clone(uses));
+    let generation = broker.node.registered.generation();
+    let asked = Arc::clone(uses);
     let found: Vec<_> =
         worker.ask(move |view: &View| asked.iter().map(|used| view.objection(used)).collect()).await??;
     let confirmed = uses.iter().zip(&found).filter(|(_, objection)| objection.is_none());

@@ -68,7 +68,8 @@ impl<'a> Worker<'a> {
         self,
         job: impl FnOnce(&mut Registry) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
+        let core = Arc::clone(&self.state.core);
+        let memory = self.memory;
         self.caller.host.work(Pool::Registry, move || job(core.lock().within(memory))).await.map_err(busy)
     }
 
@@ -77,7 +78,8 @@ impl<'a> Worker<'a> {
         self,
         job: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (view, turn) = (self.viewer(), self.state.parsing.take(self.caller).await);
+        let view = self.viewer();
+        let turn = self.state.parsing.take(self.caller).await;
         let work = move || {
             // The job stays in the queue if its client leaves, so the job holds the turn.
             let _turn = turn;
@@ -88,7 +90,8 @@ impl<'a> Worker<'a> {
 
     /// Returns a function that takes a view. It blocks during a replay.
     pub(super) fn viewer(self) -> impl FnOnce() -> View + Send + use<> {
-        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
+        let core = Arc::clone(&self.state.core);
+        let memory = self.memory;
         move || core.lock().within(memory).view()
     }
 

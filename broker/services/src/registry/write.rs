@@ -56,11 +56,13 @@ pub(crate) fn questions() -> Vec<Question> {
 /// Carries out a change, and returns its response once it is committed.
 pub fn change<'a>(caller: &'a Caller, change: &'a Change) -> LocalBoxFuture<'a, Result<Value, Refusal>> {
     Box::pin(async move {
-        let (worker, (operation, subject)) = (query::worker(caller)?, change.permission());
+        let worker = query::worker(caller)?;
+        let (operation, subject) = change.permission();
         if !access(caller)(operation, subject) {
             return Err(refusal(caller, RegistryError::Denied(operation, subject.map(str::to_owned))));
         }
-        let (body, mut doubt) = (to_json(change), None);
+        let body = to_json(change);
+        let mut doubt = None;
         let attempt = async || match relay(caller, body.clone()).await {
             Err(failure) if failure.is_uncertain() => Err(Failure::Unknown(doubt.insert(failure).clone())),
             outcome => outcome.map_err(Failure::Refused),

@@ -50,7 +50,8 @@ impl Fake {
 
     /// Polls `work` and the spawned tasks once in each virtual millisecond. Returns the result and its time.
     pub(super) fn run<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
-        let (mut work, began) = (pin!(work), self.instant());
+        let mut work = pin!(work);
+        let began = self.instant();
         loop {
             if let Some(result) = work.as_mut().now_or_never() {
                 return (result, self.instant().since(began));

@@ -28,8 +28,8 @@ use crate::{background, history, records, registry, verdict};
 pub(crate) fn start(host: &Arc<Fake>) -> Caller {
     let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
     let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
-    let (mut image, mut ids) =
-        (Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() }), TopicIds::new(1));
+    let mut image = Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() });
+    let mut ids = TopicIds::new(1);
     let acceptors = vec![Acceptor { broker: BrokerId(1), directory: directory(1) }];
     apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors, level: 0 }])).unwrap();
     let register = |id| {
@@ -113,7 +113,8 @@ fn the_verdict_names_a_passing_failure_until_the_replica_has_opened_again() {
 
 /// Starts a broker, runs it for `seconds`, and counts the points of its history.
 fn points_after(host: &Arc<Fake>, seconds: u64) -> usize {
-    let (broker, clock) = (start(host), Arc::clone(host));
+    let broker = start(host);
+    let clock = Arc::clone(host);
     let stopped = Box::pin(async move { clock.sleep(Duration::from_secs(seconds)).await });
     host.run(background::run_slow(broker.clone(), stopped));
     let options = serde_json::from_value(json!({"broker": 1})).unwrap();
@@ -153,10 +154,12 @@ fn the_registry_gives_up_on_a_log_without_a_leader_after_three_seconds() {
 fn a_record_waits_for_an_election_and_is_not_sent_again_after_a_timeout() {
     let host = Fake::new();
     let broker = start(&host);
-    let (clock, directory) = (Arc::clone(&host), Arc::clone(&broker.node.directory));
+    let clock = Arc::clone(&host);
+    let directory = Arc::clone(&broker.node.directory);
     host.spawn(Box::pin(async move {
         clock.sleep(Duration::from_secs(1)).await;
-        let (leader, at) = (BrokerId(2), TopicPartition::new(directory.image().topic("t").unwrap().id, 0));
+        let leader = BrokerId(2);
+        let at = TopicPartition::new(directory.image().topic("t").unwrap().id, 0);
         directory.hints().set_reachable(leader, true);
         directory.hints().put(at, Some(Hint { leader, epoch: 1, in_sync: [leader].into() }));
     }));

@@ -362,7 +362,8 @@ fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str)
 }
 
 fn mirror(alarm: Alarm, count: u64) -> CauseText {
-    let (have, are) = (partitions(count, "has", "have"), partitions(count, "is", "are"));
+    let have = partitions(count, "has", "have");
+    let are = partitions(count, "is", "are");
     let explain = "`millrace explain TOPIC` names the cause and the remedies.";
     let (kind, summary, advice) = match alarm {
         Alarm::StrayWrite => (

@@ -55,7 +55,8 @@ impl Placement {
         else {
             return notes;
         };
-        let (last_operation, brokers) = (image.membership().last_operation, holdings.len());
+        let last_operation = image.membership().last_operation;
+        let brokers = holdings.len();
         let mut last = self.0.lock();
         last.take_if(|last| last.until <= now || (last.last_operation, last.brokers) != (last_operation, brokers));
         let planned = last.get_or_insert_with(|| Planned {
@@ -106,7 +107,8 @@ fn note(image: &Image, shift: &Shift, own: &Holdings) -> Note {
     } else {
         let replicas: usize = image.unsorted_topics().map(|topic| topic.partitions_on(id).count()).sum();
         let percent = shift.before.saturating_mul(100) / shift.fair.max(1);
-        let (bytes, disk) = (DecimalBytes(own.bytes), DecimalBytes(own.capacity));
+        let bytes = DecimalBytes(own.bytes);
+        let disk = DecimalBytes(own.capacity);
         let held = format!("{bytes} in {replicas} replica(s), on a disk of {disk}");
         ("broker-lopsided", format!("Broker {id} holds {percent} % of its fair share: {held}"))
     };

@@ -149,7 +149,8 @@ impl Report {
     }
 
     fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
-        let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
+        let directory = &front.directory;
+        let tiers = TierTotals::of(front, now);
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         let mut corrupt: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         let refused = front.logs.outlook().unwrap_or_default().refused;
@@ -168,7 +169,8 @@ impl Report {
             violations.entry(at.topic.0).or_default().insert(at.partition, violation.invariant.formula().to_owned());
         }
         let unknown = directory.observed().unknown_logs();
-        let (mut reopening, mut reopening_cause) = (BTreeMap::<_, BTreeSet<_>>::new(), None);
+        let mut reopening = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut reopening_cause = None;
         for (at, failure) in directory.observed().failures() {
             faults.entry(at.topic.0).or_default().insert(at.partition, Fault::Failed);
             if failure.is_passing() {
@@ -215,7 +217,8 @@ fn unreachable(directory: &Directory) -> Vec<BrokerId> {
 
 /// Returns the partitions whose leader is reachable, and one of `brokers`.
 pub(super) fn led_by(directory: &Directory, brokers: &[BrokerId]) -> Leaders {
-    let (image, mut leaders) = (directory.image(), Leaders::new());
+    let image = directory.image();
+    let mut leaders = Leaders::new();
     if !brokers.iter().any(|id| directory.is_reachable(*id)) {
         return leaders;
     }
@@ -249,7 +252,8 @@ pub(crate) fn questions() -> Vec<Question> {
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
     let idle = crate::groups::idle_concern(&caller).await;
-    let (host, now) = (caller.host.clone(), caller.host.instant());
+    let host = caller.host.clone();
+    let now = caller.host.instant();
     let own = move || {
         let of_heartbeats = caller.node.directory.vitals().flush_time();
         let flush_time = caller.host.single_broker_flush_time().unwrap_or(of_heartbeats);

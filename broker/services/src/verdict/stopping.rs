@@ -75,7 +75,8 @@ pub fn may_stop(caller: &Caller, broker: Option<i32>) -> Reply<'_, StopVerdict> 
         let survey = survey_within(caller, Duration::ZERO).await?;
         let mut verdict = of_concerns(&survey.brokers, broker.map(BrokerId));
         let judge = move || {
-            let (image, brokers) = (directory.image(), &survey.brokers);
+            let image = directory.image();
+            let brokers = &survey.brokers;
             let asked = image.brokers().keys().filter(|id| broker.is_none_or(|broker| broker == id.0));
             let running = asked.filter(|id| !brokers.down.contains(id));
             running.map(|id| (*id, Effects::of(&directory, brokers, *id))).collect::<Vec<_>>()
@@ -90,10 +91,12 @@ pub fn may_stop(caller: &Caller, broker: Option<i32>) -> Reply<'_, StopVerdict> 
 /// Judges whether `stopping`, or else each broker, would come back. Open connections outlast their certificates, and a
 /// running broker its files, so only the restart would show these faults.
 pub(super) fn of_concerns(brokers: &Brokers, stopping: Option<BrokerId>) -> StopVerdict {
-    let (mut obstacles, mut interruptions) = (Vec::new(), Vec::new());
+    let mut obstacles = Vec::new();
+    let mut interruptions = Vec::new();
     let has_sessions = brokers.reports.len() > 1 && stopping.is_none_or(|id| !brokers.down.contains(&id));
     for (id, concern) in brokers.concerns().filter(|(_, concern)| concern.restart != Restart::Unaffected) {
-        let (cause, is_own) = (of_concern(id, concern, &|_| false), stopping.is_none_or(|it| it == id));
+        let cause = of_concern(id, concern, &|_| false);
+        let is_own = stopping.is_none_or(|it| it == id);
         let effect = match concern.restart {
             Restart::LosesPeers if has_sessions => "A broker that stops may not get its sessions back",
             Restart::Fails if is_own => "The broker would not start again",
@@ -245,7 +248,8 @@ impl Effects {
             topics,
         };
         for (effect, affected) in &self.partitions {
-            let (they, topics) = (partitions(affected.partitions, "takes", "take"), affected.names(is_visible));
+            let they = partitions(affected.partitions, "takes", "take");
+            let topics = affected.names(is_visible);
             if *effect == Effect::Avoidable {
                 let summary = format!("Broker {id} may not stop now: {they} no writes without it, since {why}");
                 verdict.obstacles.push(cause("stop-ends-writes", summary, &wait, topics));

@@ -153,7 +153,8 @@ pub(crate) async fn survey(caller: &Caller) -> Result<Arc<Survey>, ServiceError>
 /// Returns a survey that has ended less than `life` before this call.
 pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc<Survey>, ServiceError> {
     let directory = Arc::clone(&caller.node.directory);
-    let (asked_at, asked_about) = (caller.host.instant(), directory.generation());
+    let asked_at = caller.host.instant();
+    let asked_about = directory.generation();
     let mut last = caller.state::<Surveys>().0.lock().await;
     if let Some((_, _, survey)) =
         last.as_ref().filter(|(at, known, _)| *known >= asked_about && asked_at < at.after(life))
@@ -217,13 +218,15 @@ impl Survey {
         degraded: Vec<Degradation>,
         has_majority: bool,
     ) -> Self {
-        let (image, mut survey) = (directory.image(), Self::default());
+        let image = directory.image();
+        let mut survey = Self::default();
         let is_reached = |id: &BrokerId| reports.values().any(|report| !report.unreachable.contains(id));
         let is_down = |id: &BrokerId| !directory.is_reachable(*id) && !is_reached(id);
         let down = image.brokers().keys().copied().filter(is_down).collect();
         let asked = image.brokers().values().filter(|one| one.supports(Feature::HealthReports)).map(|one| one.id);
         let silent = asked.filter(|id| directory.is_reachable(*id) && !reports.contains_key(id)).collect();
-        let (brokers, holders) = (Brokers { reports, down, degraded, silent }, image.data_brokers().count());
+        let brokers = Brokers { reports, down, degraded, silent };
+        let holders = image.data_brokers().count();
         let reports = &brokers.reports;
         survey.note_brokers(&brokers, has_majority);
         for topic in image.topics() {

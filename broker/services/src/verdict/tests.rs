@@ -38,7 +38,8 @@ fn cluster(in_sync: &[i32]) -> Arc<Directory> {
     let directory = Arc::clone(&crate::tests::start(&Fake::new()).node.directory);
     directory.hints().set_reachable(BrokerId(2), true);
     directory.hints().set_reachable(THIRD, true);
-    let (image, leader) = (directory.image(), BrokerId(in_sync[0]));
+    let image = directory.image();
+    let leader = BrokerId(in_sync[0]);
     for topic in image.topics() {
         let hint = Hint { leader, epoch: 1, in_sync: in_sync.iter().copied().map(BrokerId).collect() };
         directory.hints().put(TopicPartition::new(topic.id, 0), Some(hint));
@@ -90,7 +91,8 @@ fn a_slow_disk_is_named_unless_its_broker_has_a_present_symptom() {
 
 #[test]
 fn a_third_broker_names_the_leaders_behind_a_cut_link() {
-    let (directory, mut reports) = (cluster(&[3, 2, 1]), reports(2));
+    let directory = cluster(&[3, 2, 1]);
+    let mut reports = reports(2);
     reports.entry(BrokerId(2)).or_default().leaders = led_by(&directory, &[THIRD]);
     reports.entry(BrokerId(1)).or_default().unreachable = vec![THIRD];
     directory.hints().set_reachable(THIRD, false);
@@ -126,7 +128,8 @@ fn a_concern_degrades_the_cluster_and_holds_only_the_brokers_that_would_not_retu
         (Restart::Fails, [true, false]),
         (Restart::LosesPeers, [false, false]),
     ] {
-        let (mut reports, concern) = (reports(3), Concern::new("any", "Topic:t holds all".to_owned(), ""));
+        let mut reports = reports(3);
+        let concern = Concern::new("any", "Topic:t holds all".to_owned(), "");
         reports.entry(THIRD).or_default().concerns = vec![Concern { restart, topic: Some("t".to_owned()), ..concern }];
         let survey = Survey::of(&cluster(&[3, 2, 1]), reports, Vec::new(), true);
         assert_eq!(causes(&survey), json!([["any", "degraded", 3]]));
@@ -138,7 +141,8 @@ fn a_concern_degrades_the_cluster_and_holds_only_the_brokers_that_would_not_retu
 #[test]
 fn a_broker_of_a_pair_may_stop_only_while_the_witness_votes() {
     let directory = cluster(&[1, 2, 3]);
-    let (mut image, pair) = (Image::clone(&directory.image()), [BrokerId(1), BrokerId(2)]);
+    let mut image = Image::clone(&directory.image());
+    let pair = [BrokerId(1), BrokerId(2)];
     let id = image.topic("t").unwrap().id;
     let hint = Hint { leader: pair[0], epoch: 2, in_sync: pair.into_iter().collect() };
     directory.hints().put(TopicPartition::new(id, 0), Some(hint));

@@ -83,14 +83,16 @@ impl Account {
 
     pub(crate) fn open(&self, identity: Identity<'_>) -> OpenResult {
         let transport = Transport { web: Arc::clone(&self.web), named_region: Arc::default() };
-        let (once, timeout) = (RetryConfig { max_retries: 0, ..Default::default() }, self.web.timeout);
+        let once = RetryConfig { max_retries: 0, ..Default::default() };
+        let timeout = self.web.timeout;
         match &self.provider {
             Provider::S3 => {
                 let of_file = if let Identity::File(text) = identity { optional(text, "region")? } else { None };
                 let region = self.region.as_deref().or(of_file).unwrap_or("us-east-1").to_owned();
                 is_region(&region).then_some(()).ok_or(OpenError::Region)?;
                 self.check_endpoints(&region, identity)?;
-                let (named, prefix) = (Arc::clone(&transport.named_region), self.prefix.clone());
+                let named = Arc::clone(&transport.named_region);
+                let prefix = self.prefix.clone();
                 let builder = self.s3(identity)?.with_region(&region).with_http_connector(transport).with_retry(once);
                 let builder = builder.clone().with_credentials(lasting(built(builder.build())?.credentials(), timeout));
                 let build = move |region: &str| bucket(builder.clone().with_region(region).build(), &prefix);

@@ -54,7 +54,8 @@ impl<C: ObjectStore + PaginatedListStore> Bucket<C> {
                 put.map(|_| Response::Done).map_err(|error| cause(&error))
             }
             Request::Get(path, range) => {
-                let (path, options) = (self.path(path)?, GetOptions::default().with_range(range.clone()));
+                let path = self.path(path)?;
+                let options = GetOptions::default().with_range(range.clone());
                 match async { self.client.get_opts(&path, options).await?.bytes().await }.await {
                     Err(error) if root(&error).is::<BeyondEnd>() => Ok(Response::Bytes(Bytes::new())),
                     got => got.map(Response::Bytes).map_err(|error| cause(&error)),
@@ -81,7 +82,8 @@ async fn list(client: &dyn PaginatedListStore, prefix: &str, folder: &str, after
             (path.starts_with(folder) && Some(path) > after)
                 .then(|| ListedObject { path: path.into(), size: object.size })
         });
-        let (objects, page_token) = (inside.collect::<Vec<_>>(), page.page_token.filter(|token| !token.is_empty()));
+        let objects = inside.collect::<Vec<_>>();
+        let page_token = page.page_token.filter(|token| !token.is_empty());
         if !objects.is_empty() || page_token.is_none() {
             return Ok(Response::Page { objects, has_more: page_token.is_some() });
         }

@@ -44,11 +44,13 @@ impl HttpService for Transport {
         while let Some(frame) = body.frame().await {
             parts.extend(frame?.into_data());
         }
-        let (is_change, query) = (matches!(head.method, Method::PUT | Method::DELETE), head.uri.query().unwrap_or(""));
+        let is_change = matches!(head.method, Method::PUT | Method::DELETE);
+        let query = head.uri.query().unwrap_or("");
         let is_listing = query.split('&').any(|pair| matches!(pair, "list-type=2" | "comp=list"));
         let is_batch = query.split('&').any(|pair| pair == "comp=batch");
         let response = self.web.send(Request::from_parts(head, parts)).map_err(failed)?;
-        let (status, text) = (response.status(), || String::from_utf8_lossy(response.body()));
+        let status = response.status();
+        let text = || String::from_utf8_lossy(response.body());
         if is_batch
             && status.is_success()
             && let Some(error) = batch_rejection(&text())

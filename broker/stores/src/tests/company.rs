@@ -28,7 +28,8 @@ fn sent(keys: &str, variables: &[(&str, &str)], change: impl Fn(StoreOptions) ->
 fn a_put_has_a_checksum_and_the_headers_of_its_encryption() {
     let plain = sent(KEYS, &[], |options| options);
     assert!(plain.contains("x-amz-checksum-sha256: ") && !plain.contains("encryption"), "{plain}");
-    let (encryption, key_id) = (Some("aws:kms".to_owned()), Some("alias/logs".to_owned()));
+    let encryption = Some("aws:kms".to_owned());
+    let key_id = Some("alias/logs".to_owned());
     let s3 = S3Options { is_host: None, has_checksum: false, encryption, key_id };
     let sealed = sent(KEYS, &[], |options| StoreOptions { s3: s3.clone(), ..options });
     assert!(sealed.contains("x-amz-server-side-encryption: aws:kms\r\n") && !sealed.contains("checksum"), "{sealed}");
@@ -48,7 +49,8 @@ fn the_profile_and_the_region_come_from_the_key_then_the_environment_then_the_fi
         (&[("AWS_PROFILE", "x"), ("AWS_REGION", "eu-north-1")], Some("logs"), None, ["=second/", "/eu-north-1/"]),
         (&[("AWS_REGION", "eu-north-1")], None, Some("sa-east-1"), ["=first/", "/sa-east-1/"]),
     ] {
-        let (profile, region) = (profile.map(str::to_owned), region.map(str::to_owned));
+        let profile = profile.map(str::to_owned);
+        let region = region.map(str::to_owned);
         let request =
             sent(&file, variables, |own| StoreOptions { profile: profile.clone(), region: region.clone(), ..own });
         assert!(expected.iter().all(|words| request.contains(words)), "{request}");

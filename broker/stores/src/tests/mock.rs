@@ -28,7 +28,8 @@ impl Mock {
     pub(super) fn new(responses: impl Into<Vec<String>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Self { address: listener.local_addr().unwrap().to_string(), seen: Arc::default() };
-        let (seen, mut responses) = (Arc::clone(&mock.seen), responses.into().into_iter());
+        let seen = Arc::clone(&mock.seen);
+        let mut responses = responses.into().into_iter();
         std::thread::spawn(move || {
             for (number, socket) in listener.incoming().enumerate() {
                 let mut socket = BufReader::new(socket.unwrap());

@@ -54,7 +54,8 @@ fn a_slow_transfer_outlasts_the_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
     let server = std::thread::spawn(move || {
-        let (mut socket, whole) = (listener.accept().unwrap().0, response(200, &"x".repeat(20)));
+        let mut socket = listener.accept().unwrap().0;
+        let whole = response(200, &"x".repeat(20));
         let (head, body) = whole.as_bytes().split_at(whole.len() - 20);
         assert!(socket.read(&mut [0; 4_096]).unwrap() > 0);
         socket.write_all(head).unwrap();
@@ -71,7 +72,8 @@ fn a_slow_transfer_outlasts_the_timeout() {
 
 #[test]
 fn a_rate_slows_calls_down_and_fails_none() {
-    let (body, dir) = ("x".repeat(200_000), tempfile::tempdir().unwrap());
+    let body = "x".repeat(200_000);
+    let dir = tempfile::tempdir().unwrap();
     let mock = Mock::new([response(200, ""), response(200, ""), response(200, &body), response(200, &body)]);
     let (_file, bucket) = options("s3://bucket", &mock, KEYS);
     for options in [bucket, StoreOptions::new(dir.path().to_str().unwrap())] {

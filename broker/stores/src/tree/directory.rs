@@ -47,7 +47,8 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn new(root: PathBuf, options: &StoreOptions, data: Option<&DataDisk>) -> Self {
-        let (upload, download) = (RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
+        let upload = RateLimiter::new(options.upload_rate);
+        let download = RateLimiter::new(options.download_rate);
         Self {
             root,
             data: data.cloned(),
@@ -111,7 +112,8 @@ impl Files for Directory {
         self.on_disk(|disk| {
             let (disk, folder) = self.in_data_dir().unwrap_or_else(|| (disk, Path::new("")));
             let file = disk.create(&folder.join(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
-            let (mut written, mut flushed) = (0, 0);
+            let mut written = 0;
+            let mut flushed = 0;
             for step in parts.iter().flat_map(|part| part.chunks(STEP_BYTES)) {
                 self.upload.pass(step.len());
                 progress::expect(confirmation(self.timeout, written - flushed + step.len() as u64, Duration::ZERO));

@@ -116,7 +116,8 @@ impl Hdfs {
         parts: &[&str],
         query: &[(&str, &str)],
     ) -> Result<Response<Bytes>, StoreError> {
-        let (first, mut failure) = (self.active.load(Ordering::Relaxed), unexpected());
+        let first = self.active.load(Ordering::Relaxed);
+        let mut failure = unexpected();
         for at in (first..self.namenodes.len()).chain(0..first) {
             let mut url = self.namenodes[at].clone();
             url.path_segments_mut().map_err(|()| unexpected())?.extend(parts);
@@ -232,7 +233,8 @@ impl Files for Hdfs {
     }
 
     fn read(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
-        let (offset, length) = (range.start.to_string(), (range.end - range.start).min(MAX_GET + 1).to_string());
+        let offset = range.start.to_string();
+        let length = (range.end - range.start).min(MAX_GET + 1).to_string();
         let redirect = self.locate(Method::GET, path, &[("op", "OPEN"), ("offset", &offset), ("length", &length)])?;
         let read = self.follow(Method::GET, &redirect, &[]).and_then(accepted);
         if read.as_ref().is_ok_and(|bytes| bytes.len() as u64 == range.end - range.start) {
@@ -293,7 +295,8 @@ fn accepted(response: Response<Bytes>) -> Result<Bytes, StoreError> {
 
 fn rejection(response: &Response<Bytes>) -> StoreError {
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-    let (status, code) = (response.status().as_u16(), body["RemoteException"]["exception"].as_str().unwrap_or(""));
+    let status = response.status().as_u16();
+    let code = body["RemoteException"]["exception"].as_str().unwrap_or("");
     let summary = summary(status, code);
     let message = body["RemoteException"]["message"].as_str().unwrap_or("");
     match (status, code) {

@@ -75,7 +75,8 @@ pub(super) fn all(v: i16, s: &Subjects) -> Vec<Probe> {
 }
 
 fn records(v: i16, s: &Subjects) -> Vec<Probe> {
-    let (mut produce, mut fetch) = (produce_request(s.topic, 0, &["more"], 1), fetch_request(s.topic, 0, 0, 0));
+    let mut produce = produce_request(s.topic, 0, &["more"], 1);
+    let mut fetch = fetch_request(s.topic, 0, 0, 0);
     (produce.topic_data[0].name, produce.topic_data[0].topic_id) = s.name_or_id(v >= 13);
     (fetch.topics[0].topic, fetch.topics[0].topic_id) = s.name_or_id(v >= 13);
     let mut as_replica = fetch.clone();
@@ -159,7 +160,8 @@ pub(super) fn heartbeat(s: &Subjects, member: &str) -> ConsumerGroupHeartbeatReq
 }
 
 fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
-    let (group, outsider) = (|| name::<GroupId>(s.classic), || text("outsider"));
+    let group = || name::<GroupId>(s.classic);
+    let outsider = || text("outsider");
     let find = |key_type, key: &str| match v {
         4.. => make!(FindCoordinatorRequest { key_type: key_type, coordinator_keys: vec![text(key)] }),
         _ => make!(FindCoordinatorRequest { key_type: key_type, key: text(key) }),
@@ -296,7 +298,8 @@ fn transactions(v: i16, s: &Subjects) -> Vec<Probe> {
     use add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
     use txn_offset_commit_request::TxnOffsetCommitRequestTopic;
     use write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-    let (id, producer) = (|| name::<TransactionalId>(s.transaction), ProducerId(999_999));
+    let id = || name::<TransactionalId>(s.transaction);
+    let producer = ProducerId(999_999);
     let topics = one!(AddPartitionsToTxnTopic { name: name(s.topic), partitions: vec![0] });
     let add = if v >= 4 {
         let all = one!(AddPartitionsToTxnTransaction { transactional_id: id(), producer_id: producer, topics: topics });

@@ -43,7 +43,8 @@ async fn every_way_out_tells_the_listener_commits_and_leaves() {
 #[tokio::test]
 async fn closing_waits_for_the_handlers_and_ends_the_streams() {
     let stage = Stage::with(1, 100).await;
-    let (consumer, handled) = (stage.member(|_| ()), Mutex::new(0));
+    let consumer = stage.member(|_| ());
+    let handled = Mutex::new(0);
     let work = consumer.records().for_each_concurrent(8, async |record| {
         sleep(ms(100)).await;
         *handled.lock().unwrap() += 1;

@@ -16,8 +16,10 @@ async fn output(line: &str, bootstrap: &str) -> [String; 2] {
 
 #[tokio::test]
 async fn the_timeout_applies_to_each_connection_of_a_command() {
-    let (stage, relay) = (Stage::with(1, 1).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (address, broker) = (relay.local_addr().unwrap().to_string(), stage.bootstrap.clone());
+    let stage = Stage::with(1, 1).await;
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = relay.local_addr().unwrap().to_string();
+    let broker = stage.bootstrap.clone();
     tokio::spawn(async move {
         while let Ok((mut from, _)) = relay.accept().await {
             let mut to = TcpStream::connect(broker.split(',').next().unwrap()).await.unwrap();

@@ -67,7 +67,8 @@ impl Probe {
     }
 
     async fn run_example(&self, member: u64, bootstrap: &str, folder: &Path) -> Result<()> {
-        let (name, stop) = (self.example, pending::<()>());
+        let name = self.example;
+        let stop = pending::<()>();
         let handler = move |record: ConsumerRecord| async move {
             self.handle(member, cents(&record)).await.map_err(Failure::from)
         };
@@ -162,7 +163,8 @@ async fn follow_worker(probe: &Probe, folder: &Path) {
 
 /// Writes records until all members work, and further ones around a restart. Returns their number.
 async fn feed(stage: &Stage, probes: &[Probe]) -> u64 {
-    let (producer, count) = (stage.producer().await, Cell::new(0_u64));
+    let producer = stage.producer().await;
+    let count = Cell::new(0_u64);
     let write = async |records: u64| {
         for n in count.replace(count.get() + records)..count.get() {
             let record = ProducerRecord::to(TOPIC).partition((n % 2) as i32).key((n % 2).to_string());
@@ -209,7 +211,8 @@ async fn check_outputs(stage: &Stage, count: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_example_skips_a_record_or_breaks_the_order() {
-    let (stage, folder) = (Stage::start(1).await, tempfile::tempdir().unwrap());
+    let stage = Stage::start(1).await;
+    let folder = tempfile::tempdir().unwrap();
     if stage.own.is_none() {
         return millrace_support::skip("the examples have fixed topics, and need a broker that can be restarted");
     }
@@ -228,7 +231,8 @@ async fn no_example_skips_a_record_or_breaks_the_order() {
         stage.admin.alter_configs(&changes, false).await.unwrap().remove(0).1.unwrap();
     }
     let probes = EXAMPLES.map(|example| Probe { example, ..Probe::default() });
-    let (bootstrap, folder) = (stage.bootstrap.as_str(), folder.path());
+    let bootstrap = stage.bootstrap.as_str();
+    let folder = folder.path();
     let members = probes.iter().flat_map(|probe| [0, 1].map(|member| probe.member(member, bootstrap, folder)));
     let story = async {
         let count = feed(&stage, &probes).await;

@@ -22,7 +22,8 @@ async fn queue(count: u64) -> Stage {
 
 fn worker(stage: &Stage, limit: usize) -> ShareConsumer {
     let mut config = ShareConfig::new(&stage.bootstrap, &stage.name);
-    (config.acknowledgement_mode, config.max_poll_records) = (AcknowledgementMode::Explicit, limit);
+    config.acknowledgement_mode = AcknowledgementMode::Explicit;
+    config.max_poll_records = limit;
     config.fetch_max_wait = ms(100);
     let worker = ShareConsumer::connect_lazy(config).unwrap();
     worker.subscribe(&[&stage.name]).unwrap();
@@ -46,7 +47,8 @@ async fn a_worker_that_takes_one_job_at_a_time_runs_each_once() {
 
 #[tokio::test]
 async fn run_renews_a_slow_job_repeats_a_failed_one_and_rejects_a_bad_one() {
-    let (stage, calls) = (queue(3).await, &Mutex::new(Vec::new()));
+    let stage = queue(3).await;
+    let calls = &Mutex::new(Vec::new());
     let stop = until(async || calls.lock().unwrap().len() >= 4);
     let running = worker(&stage, 10).run_with(RunConfig::default(), stop, |job| async move {
         let call = (number(&job), job.delivery_count);
@@ -68,9 +70,11 @@ async fn run_renews_a_slow_job_repeats_a_failed_one_and_rejects_a_bad_one() {
 #[tokio::test]
 async fn locks_are_renewed_while_the_work_goes_on() {
     let stage = queue(2).await;
-    let (first, mut second, third) = (worker(&stage, 1), worker(&stage, 1), worker(&stage, 1));
-    let (job, record) =
-        (within(first.recv()).await.unwrap(), within(second.poll(Duration::MAX)).await.unwrap().remove(0));
+    let first = worker(&stage, 1);
+    let mut second = worker(&stage, 1);
+    let third = worker(&stage, 1);
+    let job = within(first.recv()).await.unwrap();
+    let record = within(second.poll(Duration::MAX)).await.unwrap().remove(0);
     second.keep_locked(&record).unwrap();
     assert!(timeout(2 * LOCK, third.recv()).await.is_err(), "a lock has expired");
     job.accept();
@@ -105,7 +109,8 @@ async fn jobs_are_limited_and_released_when_they_or_their_worker_are_dropped() {
 #[tokio::test]
 async fn close_reports_the_failure_of_a_cancelled_commit() {
     let stage = queue(1).await;
-    let (mut first, second) = (worker(&stage, 1), worker(&stage, 1));
+    let mut first = worker(&stage, 1);
+    let second = worker(&stage, 1);
     let record = within(first.poll(Duration::MAX)).await.unwrap().remove(0);
     let _after_the_lock = within(second.recv()).await.unwrap();
     first.acknowledge(&record, Acknowledgement::Accept).unwrap();

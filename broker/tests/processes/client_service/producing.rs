@@ -7,7 +7,8 @@ async fn flush_and_close_return_the_failures_that_nobody_has_seen() {
     let mut stage = Stage::with(1, 0).await;
     stage.name += "-compacted";
     stage.create(NewTopic::new(&stage.name, 1).config("cleanup.policy", "compact")).await;
-    let (producer, keyless) = (stage.producer().await, stage.record(1, 0));
+    let producer = stage.producer().await;
+    let keyless = stage.record(1, 0);
     let is_refused = |result: Result<()>| result.is_err_and(|error| error.code() == Some(ErrorCode::InvalidRecord));
 
     drop(producer.send(keyless.clone()).await.unwrap());

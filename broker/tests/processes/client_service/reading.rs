@@ -36,13 +36,15 @@ async fn a_callback_ends_although_its_poll_is_cancelled() {
 #[tokio::test]
 async fn a_commit_passes_only_finished_records() {
     let stage = Stage::with(1, 100).await;
-    let (consumer, commits) = (stage.member(|config| config.auto_commit_interval = ms(20)), Arc::new(Mutex::new(0)));
+    let consumer = stage.member(|config| config.auto_commit_interval = ms(20));
+    let commits = Arc::new(Mutex::new(0));
     let noted = Arc::clone(&commits);
     consumer.on_commit(move |offsets, result| {
         result.iter().for_each(|()| *noted.lock().unwrap() = offsets.values().map(|it| it.offset).sum());
     });
     let mut records: Vec<_> = within(consumer.records().take(100).map(Result::unwrap).collect()).await;
-    let (slow, failed) = (records.remove(3), records.remove(50));
+    let slow = records.remove(3);
+    let failed = records.remove(50);
     records.into_iter().rev().for_each(Received::done);
     until(async || *commits.lock().unwrap() == 3).await;
     consumer.commit().await.unwrap();
@@ -92,7 +94,8 @@ async fn a_pause_outlasts_the_visit_of_another_member() {
     let brokers = Stage::start(1).await;
     for kind in KINDS {
         let stage = brokers.topic(kind, 2, 2).await;
-        let (first, second) = (stage.member(manual), stage.member(manual));
+        let first = stage.member(manual);
+        let second = stage.member(manual);
         poll(&first, 2).await;
         first.pause(&first.assignment()).unwrap();
         stage.write(2, 2..4).await;
@@ -111,7 +114,8 @@ async fn a_stuck_partition_holds_up_no_other_and_a_revoked_stream_ends() {
     let stage = Stage::start(1).await.topic(Kind::Cooperative, 2, 4_000).await;
     let consumer = stage.member(|config| config.max_partition_fetch_bytes = 20_000);
     let mut partitions = consumer.partitions().map(Result::unwrap);
-    let (stuck, mut busy) = (within(partitions.next()).await.unwrap(), within(partitions.next()).await.unwrap());
+    let stuck = within(partitions.next()).await.unwrap();
+    let mut busy = within(partitions.next()).await.unwrap();
     for offset in 0..2_000 {
         let record = within(busy.recv()).await.unwrap();
         assert_eq!((record.partition, record.offset), (busy.partition().partition, offset));
@@ -135,7 +139,9 @@ async fn an_empty_partition_does_not_hold_up_a_backlog() {
     let stage = Stage::with(2, 0).await;
     stage.write(1, 0..10_000).await;
     let consumer = stage.consumer(|config| {
-        (config.group_id, config.fetch_max_wait, config.max_partition_fetch_bytes) = (None, ms(20_000), 20_000);
+        config.group_id = None;
+        config.fetch_max_wait = ms(20_000);
+        config.max_partition_fetch_bytes = 20_000;
     });
     consumer.assign(&[stage.partition(0), stage.partition(1)]).unwrap();
     let slowly = consumer.stream().take(10_000).chunks(100).for_each(|_| sleep(ms(2)));
@@ -186,7 +192,8 @@ async fn a_transaction_over_revoked_or_unfinished_records_must_be_aborted() {
     let brokers = Stage::start(1).await;
     for kind in KINDS {
         let stage = brokers.topic(kind, 2, 2).await;
-        let (first, second) = (stage.member(manual), stage.member(manual));
+        let first = stage.member(manual);
+        let second = stage.member(manual);
         poll(&first, 2).await;
         until(async || {
             let _polled = tokio::join!(first.poll(ms(20)), second.poll(ms(20)));
@@ -205,7 +212,8 @@ async fn a_transaction_over_revoked_or_unfinished_records_must_be_aborted() {
 #[tokio::test]
 async fn cancelled_calls_of_a_consumer_lose_nothing() {
     let stage = Stage::with(1, 10).await;
-    let (consumer, partitions) = (stage.member(manual), [stage.partition(0)]);
+    let consumer = stage.member(manual);
+    let partitions = [stage.partition(0)];
     cancel(consumer.recv());
     cancel(consumer.poll(ms(1_000)));
     cancel(consumer.committed(&partitions));
@@ -224,9 +232,11 @@ async fn cancelled_calls_of_a_consumer_lose_nothing() {
 #[tokio::test]
 async fn a_seek_passes_no_dropped_record_of_which_the_application_has_not_heard() {
     let stage = Stage::with(1, 10).await;
-    let (consumer, partition) = (stage.member(|_| ()), stage.partition(0));
+    let consumer = stage.member(|_| ());
+    let partition = stage.partition(0);
     let mut records: Vec<_> = within(consumer.records().take(10).map(Result::unwrap).collect()).await;
-    let (later, earlier) = (records.remove(5), records.remove(3));
+    let later = records.remove(5);
+    let earlier = records.remove(3);
     records.into_iter().for_each(Received::done);
     drop(later);
     assert!(matches!(consumer.recv().await, Err(ClientError::Unfinished { offset: 5, .. })));

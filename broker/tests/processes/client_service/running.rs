@@ -52,7 +52,8 @@ async fn a_rebalance_cancels_a_hung_handler_before_the_next_one_begins() {
     let first = Stage::start(1).await;
     for kind in KINDS {
         let stage = first.topic(kind, 2, 2).await;
-        let (tokens, calls) = (&[Rc::new(()), Rc::new(())], &Cell::new(0));
+        let tokens = &[Rc::new(()), Rc::new(())];
+        let calls = &Cell::new(0);
         let is_overlapping = &Cell::new(false);
         let member = || {
             let consumer = stage.member(|_| ());
@@ -75,8 +76,10 @@ async fn a_rebalance_cancels_a_hung_handler_before_the_next_one_begins() {
 #[tokio::test]
 async fn a_seek_reaches_the_handlers_and_a_stop_waits_for_them() {
     let stage = Stage::with(1, 10).await;
-    let (consumer, partition) = (&stage.member(manual), &stage.partition(0));
-    let (seen, stop) = (&RefCell::new(Vec::new()), &tokio::sync::Notify::new());
+    let consumer = &stage.member(manual);
+    let partition = &stage.partition(0);
+    let seen = &RefCell::new(Vec::new());
+    let stop = &tokio::sync::Notify::new();
     let running = consumer.clone().run_with(RunConfig::default(), stop.notified(), |record| async move {
         seen.borrow_mut().push(record.offset);
         let count = seen.borrow().len();

@@ -58,7 +58,8 @@ impl Run {
 
     async fn read(&self, consumer: &Consumer, style: u64) {
         let expected = |error: ClientError| assert!(error.is_retriable(), "{error}");
-        let (mut stream, partitions) = (consumer.stream(), consumer.partitions());
+        let mut stream = consumer.stream();
+        let partitions = consumer.partitions();
         match style {
             0 => loop {
                 for record in self.cancelling(|| consumer.poll(ms(50))).await.map_err(expected).unwrap_or_default() {
@@ -104,8 +105,9 @@ impl Run {
         loop {
             let style = self.below(7);
             let consumer = self.stage.member(|config| {
-                (config.auto_commit_interval, config.session_timeout, config.max_poll_records) =
-                    (ms(20), ms(6_000), 20);
+                config.auto_commit_interval = ms(20);
+                config.session_timeout = ms(6_000);
+                config.max_poll_records = 20;
             });
             if style >= 4 {
                 self.run_handlers(consumer).await;
@@ -153,8 +155,10 @@ impl Run {
         loop {
             let mut producer = self.stage.transactional(id).await;
             let consumer = self.stage.member(|config| {
-                (config.group_id, config.auto_commit) = (Some(format!("{}-copiers", self.stage.name)), false);
-                (config.session_timeout, config.isolation) = (ms(6_000), Isolation::ReadCommitted);
+                config.group_id = Some(format!("{}-copiers", self.stage.name));
+                config.auto_commit = false;
+                config.session_timeout = ms(6_000);
+                config.isolation = Isolation::ReadCommitted;
             });
             let copying = async {
                 loop {
@@ -183,7 +187,8 @@ impl Run {
     async fn kill_leaders(&self) {
         for own in self.stage.own.clone().into_iter().cycle().take(2) {
             sleep(ms(1_000 + self.below(1_500))).await;
-            let (topic, partition) = (self.stage.name.clone(), self.below(PARTITIONS as u64) as usize);
+            let topic = self.stage.name.clone();
+            let partition = self.below(PARTITIONS as u64) as usize;
             let kill = move || {
                 let mut own = own.lock().unwrap();
                 let leader = own.leader(&topic, partition, None);
@@ -210,14 +215,16 @@ impl Run {
     }
 
     async fn check_copy(&self) {
-        let (name, admin) = (&self.stage.name, &self.stage.admin);
+        let name = &self.stage.name;
+        let admin = &self.stage.admin;
         let copied = async || admin.group_offsets(&format!("{name}-copiers")).await.unwrap_or_default();
         until(async || copied().await.values().map(|it| it.offset).sum::<i64>() == RECORDS as i64).await;
         let copy = Stage { name: format!("{name}-copy"), ..self.stage.clone() };
         copy.write(1, RECORDS..RECORDS + 1).await;
         let reader = copy.consumer(|config| (config.group_id, config.isolation) = (None, Isolation::ReadCommitted));
         reader.assign(&[copy.partition(0)]).unwrap();
-        let (mut counts, mut numbers) = (BTreeMap::<u64, u32>::new(), reader.stream().map(|it| number(&it.unwrap())));
+        let mut counts = BTreeMap::<u64, u32>::new();
+        let mut numbers = reader.stream().map(|it| number(&it.unwrap()));
         while !counts.contains_key(&RECORDS) {
             *counts.entry(within(numbers.next()).await.unwrap()).or_default() += 1;
         }

@@ -74,7 +74,8 @@ impl Damage {
 
     /// Returns what is left of `file`. The places are those of its used part, unless it has only zeros.
     pub(super) fn apply(self, file: &File) -> Option<File> {
-        let (mut bytes, used) = (file.bytes(), if file.used.is_empty() { file.len } else { file.used.len() });
+        let mut bytes = file.bytes();
+        let used = if file.used.is_empty() { file.len } else { file.used.len() };
         let mut zero = |at: usize| bytes[at / BLOCK * BLOCK..file.len.min((at / BLOCK + 1) * BLOCK)].fill(0);
         match self {
             Self::FirstBlock => zero(0),

@@ -99,7 +99,8 @@ fn add_json(files: &mut Files, name: &str, field: &str) {
 /// Returns the first segment of `log`, and the offset at which it ends.
 fn first_segment(files: &Files, log: &Path) -> (PathBuf, i64) {
     let mut segments = files.0.keys().filter(|path| path.starts_with(log) && shape(path) == "topics/#/#.log");
-    let (first, second) = (segments.next().expect("a segment"), segments.next().expect("two segments"));
+    let first = segments.next().expect("a segment");
+    let second = segments.next().expect("two segments");
     (first.clone(), second.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).expect("an offset"))
 }
 
@@ -126,7 +127,8 @@ fn copy_snapshot(files: &mut Files, log: &Path) {
 
 fn set_aside(files: &mut Files, log: &Path) {
     let (segment, end) = first_segment(files, log);
-    let (partition, bytes) = (log.file_name().expect("a name").display(), files.0[&segment].bytes());
+    let partition = log.file_name().expect("a name").display();
+    let bytes = files.0[&segment].bytes();
     files.add(format!("set-aside/{partition}.0.{end}.1.log"), &bytes);
 }
 

@@ -59,7 +59,8 @@ impl Site {
         commit_on_any(&places, GROUP);
         (25..50).for_each(|number| write(&places, "orders", number, 1_000));
         let brokers: Vec<Broker> = places.running().into_iter().map(|place| places.take(place)).collect();
-        let (expected, running) = (Expected::read(&brokers), brokers.len());
+        let expected = Expected::read(&brokers);
+        let running = brokers.len();
         drop(brokers);
         let read = || (1..=count).map(|place| Files::read(&places.directory(place))).collect::<Vec<_>>();
         let killed = read();
@@ -87,7 +88,8 @@ impl Site {
     /// Returns `None` if the damage changes nothing, or the same as an earlier one does.
     pub(super) fn lay_out(&self, kind: &Kind, damage: Damage) -> Option<Cell> {
         let mut all = if matches!(kind.state, State::Killed) { self.killed.clone() } else { self.stopped.clone() };
-        let (files, log) = (&mut all[self.victim - 1], self.expected.folder(kind.topic));
+        let files = &mut all[self.victim - 1];
+        let log = self.expected.folder(kind.topic);
         if let State::Planted(plant) = kind.state {
             plant(files, &log);
         }
@@ -129,7 +131,8 @@ fn restore(root: &Path, files: &Files) {
     let identity = root.join("directory.json").metadata().expect("written");
     let born = identity.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     let mut origin: Value = serde_json::from_slice(&files.0[Path::new("origin.json")].bytes()).expect("JSON");
-    (origin["inode"], origin["born"]) = (json!(identity.ino()), json!(born));
+    origin["inode"] = json!(identity.ino());
+    origin["born"] = json!(born);
     std::fs::write(root.join("origin.json"), origin.to_string()).expect("written");
 }
 

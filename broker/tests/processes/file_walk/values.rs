@@ -46,7 +46,9 @@ pub(super) struct Expected(BTreeMap<&'static str, Topic>);
 
 /// Reads a topic as far as `broker` serves it.
 fn read(broker: &Broker, topic: &str) -> Records {
-    let (mut client, mut records, mut next) = (broker.connect(), Records::new(), 0);
+    let mut client = broker.connect();
+    let mut records = Records::new();
+    let mut next = 0;
     loop {
         let answer = client.call(&fetch_request(topic, 0, next, 0), 12).responses.remove(0).partitions.remove(0);
         let bytes = answer.records.unwrap_or_default();
@@ -146,7 +148,8 @@ impl Expected {
     }
 
     fn has_key(&self, broker: &Broker, key: &str) -> bool {
-        let (store, stream) = (&self.0["store"], TcpStream::connect(broker.admin).expect("it listens"));
+        let store = &self.0["store"];
+        let stream = TcpStream::connect(broker.admin).expect("it listens");
         let path = format!("/api/v1/topics/{}/keys/{key}", store.name);
         match http::checked_request(stream, Duration::from_secs(1), "GET", &path, "") {
             Ok((200, value)) => assert!(value == key.repeat(1_000), "{key} has a wrong value"),

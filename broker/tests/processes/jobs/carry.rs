@@ -24,8 +24,8 @@ fn work(shell: &Shell, value: &str, decision: Acknowledgement) {
 fn decide(shell: &Shell, value: &str, decision: Acknowledgement) {
     runtime().block_on(async {
         let mut config = ShareConfig::new(shell.0.as_str(), "jobs");
-        (config.acknowledgement_mode, config.fetch_max_wait) =
-            (AcknowledgementMode::Explicit, Duration::from_millis(20));
+        config.acknowledgement_mode = AcknowledgementMode::Explicit;
+        config.fetch_max_wait = Duration::from_millis(20);
         let mut consumer = ShareConsumer::connect(config).await.expect("connected");
         consumer.subscribe(&["jobs"]).expect("subscribed");
         let jobs = consumer.poll(DEADLINE).await.expect("fetched");

@@ -26,8 +26,8 @@ fn send(shell: &Shell, jobs: &[(&'static str, i64)]) {
 fn work(shell: &Shell, expected: &str, decision: Acknowledgement) {
     runtime().block_on(async {
         let mut config = ShareConfig::new(&shell.0, "jobs");
-        (config.acknowledgement_mode, config.fetch_max_wait) =
-            (AcknowledgementMode::Explicit, Duration::from_millis(50));
+        config.acknowledgement_mode = AcknowledgementMode::Explicit;
+        config.fetch_max_wait = Duration::from_millis(50);
         let mut consumer = ShareConsumer::connect(config).await.expect("connected");
         consumer.subscribe(&["jobs"]).expect("subscribed");
         let jobs = consumer.poll(DEADLINE).await.expect("fetched");

@@ -11,7 +11,8 @@ fn there(me: &Operator, source: &Broker, line: &str) {
 
 /// Returns a source that has run `lines`, and the broker that follows it.
 fn follow(me: &mut Operator, lines: &[&str]) -> [Broker; 2] {
-    let (source, broker) = (me.start("source", &[]), me.start("here", &[]));
+    let source = me.start("source", &[]);
+    let broker = me.start("here", &[]);
     lines.iter().for_each(|line| there(me, &source, line));
     let linked = me.copy(&me.run("adopt status", 0), "adopt --from").with("HOST:PORT", &source.address.to_string());
     assert!(me.follow(&linked.succeeds(), "adopt status").contains("Link source"));

@@ -15,7 +15,8 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
 /// Returns a stopped broker's directory with ten records, and their segment.
 fn filled(me: &mut Operator) -> (PathBuf, PathBuf) {
-    let (broker, root) = (me.start(DATA, &[]), me.site.path(DATA));
+    let broker = me.start(DATA, &[]);
+    let root = me.site.path(DATA);
     crate::common::site::create(&broker, "-t", 1, &[]);
     (0..10).for_each(|offset| assert_eq!(broker.connect().produce("-t", 0, &[&"v".repeat(1_000)]), Ok(offset)));
     assert!(broker.stop().success());

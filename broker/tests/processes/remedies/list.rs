@@ -23,7 +23,8 @@ struct Row {
 }
 
 fn rows() -> Vec<Row> {
-    let (mut rows, mut section) = (Vec::new(), "");
+    let mut rows = Vec::new();
+    let mut section = "";
     for line in include_str!("printed.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(name) = line.strip_prefix('[') {
             section = name.trim_end_matches(']');
@@ -89,7 +90,8 @@ fn commands(source: &str) -> Vec<String> {
         };
     }
     let command = |(at, name): (usize, &str)| {
-        let (before, after) = (&text[..at], &text[at + name.len()..]);
+        let before = &text[..at];
+        let after = &text[at + name.len()..];
         if before.ends_with('`') {
             return after.split('`').next().filter(|line| line.starts_with(char::is_alphabetic)).map(str::to_owned);
         }
@@ -111,7 +113,8 @@ fn causes() -> Vec<String> {
 
 #[test]
 fn the_list_has_every_printed_command_and_every_cause() {
-    let (root, mut paths) = (root(), Vec::new());
+    let root = root();
+    let mut paths = Vec::new();
     SOURCES.iter().for_each(|folder| files(&root.join(folder), &mut paths));
     let mut surplus: BTreeMap<String, i32> = causes().into_iter().map(|kind| (format!("cause {kind}"), 1)).collect();
     for path in paths {

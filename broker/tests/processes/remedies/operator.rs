@@ -94,7 +94,8 @@ impl Operator {
         until(kind, || {
             let status: Value = serde_json::from_str(&self.attempt("cluster status --json", "").1).ok()?;
             let cause = status["health"]["causes"].as_array()?.iter().find(|cause| cause["kind"] == kind)?;
-            let (summary, text) = (cause["summary"].as_str()?, self.attempt("cluster status", "").1);
+            let summary = cause["summary"].as_str()?;
+            let text = self.attempt("cluster status", "").1;
             // Numbers in a summary change from look to look.
             let bare = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "");
             text.lines().skip_while(|line| !bare(line).contains(&bare(summary))).nth(1).map(str::to_owned)

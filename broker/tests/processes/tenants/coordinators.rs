@@ -35,7 +35,8 @@ pub(super) const GROUPS: Trial = Trial {
         Box::new(())
     },
     work: |teams, user| {
-        let (mut client, name) = (connect(teams, user, GROUP), teams.fresh(user));
+        let mut client = connect(teams, user, GROUP);
+        let name = teams.fresh(user);
         teams.topic(user, &name, 1, &[]);
         succeed(|| commit(&mut client, &name, &name));
     },
@@ -49,7 +50,8 @@ pub(super) const GROUP_MEMBERS: Trial = Trial {
         Box::new(())
     },
     work: |teams, user| {
-        let (mut client, name) = (connect(teams, user, GROUP), teams.fresh(user));
+        let mut client = connect(teams, user, GROUP);
+        let name = teams.fresh(user);
         succeed(|| join(&mut client, &name));
     },
 };
@@ -64,7 +66,8 @@ pub(super) const TRANSACTIONS: Trial = Trial {
         Box::new(())
     },
     work: |teams, user| {
-        let (mut client, name) = (connect(teams, user, TRANSACTION), teams.fresh(user));
+        let mut client = connect(teams, user, TRANSACTION);
+        let name = teams.fresh(user);
         succeed(|| init(&mut client, &name).error_code);
     },
 };
@@ -72,13 +75,15 @@ pub(super) const TRANSACTIONS: Trial = Trial {
 pub(super) const OPEN_TRANSACTIONS: Trial = Trial {
     settings: &[],
     flood: |teams, size| {
-        let (mut red, topic) = (connect(teams, "red", TRANSACTION), format!("red.{}", "t".repeat(180)));
+        let mut red = connect(teams, "red", TRANSACTION);
+        let topic = format!("red.{}", "t".repeat(180));
         teams.topic("red", &topic, 16, &[]);
         flood(size / 7_000, COORDINATOR_NOT_AVAILABLE, |number| begin(&mut red, &format!("red.{number}"), &topic, 16));
         Box::new(())
     },
     work: |teams, user| {
-        let (mut client, name) = (connect(teams, user, TRANSACTION), teams.fresh(user));
+        let mut client = connect(teams, user, TRANSACTION);
+        let name = teams.fresh(user);
         teams.topic(user, &name, 1, &[]);
         succeed(|| begin(&mut client, &name, &name, 1));
     },
@@ -185,9 +190,11 @@ struct Queue {
 
 impl Queue {
     fn new(teams: &Teams, user: &str) -> Self {
-        let (mut client, name) = (connect(teams, user, GROUP), teams.fresh(user));
+        let mut client = connect(teams, user, GROUP);
+        let name = teams.fresh(user);
         teams.topic(user, &name, 1, &[("delivery.mode", "scheduled")]);
-        let (group, topic) = (GroupId(text(&name)), TopicName(text(&name)));
+        let group = GroupId(text(&name));
+        let topic = TopicName(text(&name));
         let start = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic.clone());
         let starts = vec![start.with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()])];
         let alter = AlterShareGroupOffsetsRequest::default().with_group_id(group.clone()).with_topics(starts);

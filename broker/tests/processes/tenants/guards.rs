@@ -32,18 +32,22 @@ const STORES: [(&str, &str, &str); 10] = [
 
 /// Writes a file, and returns the setting of `key` that names it.
 fn file(folder: &Path, key: &str, text: &str) -> String {
-    let (new, path) = (folder.join("new"), folder.join(key));
+    let new = folder.join("new");
+    let path = folder.join(key);
     std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &path)).expect("written");
     format!("{key}={}", path.display())
 }
 
 /// Starts an HTTPS server that has a JWKS, and refuses as a store. Returns the settings for both, and the requests.
 fn outside(folder: &Path, ca: &Ca) -> (Vec<String>, Arc<Mutex<String>>) {
-    let (own, provider) = (ca.server(), Arc::clone(ca.client_config(None).crypto_provider()));
+    let own = ca.server();
+    let provider = Arc::clone(ca.client_config(None).crypto_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.expect("versions").with_no_client_auth().with_single_cert(vec![own.der()], own.private_key());
-    let (config, listener) = (Arc::new(config.expect("a pair")), TcpListener::bind("127.0.0.1:0").expect("bound"));
-    let (address, requests) = (listener.local_addr().expect("an address"), Arc::<Mutex<String>>::default());
+    let config = Arc::new(config.expect("a pair"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let address = listener.local_addr().expect("an address");
+    let requests = Arc::<Mutex<String>>::default();
     let seen = Arc::clone(&requests);
     let jwks = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "A".repeat(43)}]}).to_string();
     std::thread::spawn(move || {
@@ -89,14 +93,16 @@ fn cause(causes: &Value, kind: &str) -> Option<Value> {
 
 #[test]
 fn every_store_follows_its_file_and_reports_its_expiry() {
-    let (home, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let home = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     let folder = home.path();
     let write_all = |year| {
         let mut wanted = parameters("broker", &["127.0.0.1"]);
         wanted.subject_alt_names.extend(naming("urn:millrace:broker").subject_alt_names);
         wanted.not_after = rcgen::date_time_ymd(year, 1, 1);
         let own = ca.issue(&wanted);
-        let (keystore, truststore) = (own.pem(), ca.pem() + &own.certificate.pem());
+        let keystore = own.pem();
+        let truststore = ca.pem() + &own.certificate.pem();
         STORES.map(|(key, _, kind)| file(folder, key, if kind == "keystore" { &keystore } else { &truststore }))
     };
     let [stores @ .., link_keystore, link_truststore] = write_all(4_000);
@@ -137,7 +143,9 @@ fn every_store_follows_its_file_and_reports_its_expiry() {
 
 #[test]
 fn outgoing_calls_trust_a_new_ca_and_no_level_logs_their_secrets() {
-    let (folder, old, new) = (tempdir().expect("a folder"), Ca::new("old"), Ca::new("new"));
+    let folder = tempdir().expect("a folder");
+    let old = Ca::new("old");
+    let new = Ca::new("new");
     let (mut settings, requests) = outside(folder.path(), &new);
     let keys = ["sasl.oauthbearer.jwks.truststore.location", "remote.store.truststore.location"];
     let trust = |ca: &Ca| keys.map(|key| file(folder.path(), key, &ca.pem()));
@@ -162,7 +170,8 @@ fn outgoing_calls_trust_a_new_ca_and_no_level_logs_their_secrets() {
 
 #[test]
 fn no_broker_may_stop_while_the_certificates_between_them_are_expired() {
-    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    let folder = tempdir().expect("a folder");
+    let ca = Ca::new("ours");
     let keystore = |year| {
         let mut wanted = naming("urn:millrace:broker");
         wanted.not_after = rcgen::date_time_ymd(year, 1, 1);

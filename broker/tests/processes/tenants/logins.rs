@@ -172,7 +172,8 @@ fn successful_logins_are_audited() {
 #[test]
 fn a_join_that_has_waited_needs_its_permission_still() {
     let teams = Teams::start(&[]);
-    let (mut admin, mut red) = (teams.wire("admin"), teams.wire("red"));
+    let mut admin = teams.wire("admin");
+    let mut red = teams.wire("red");
     let join = JoinGroupRequest::default()
         .with_group_id(GroupId(text("red.g")))
         .with_session_timeout_ms(60_000)

@@ -32,7 +32,8 @@ fn send(client: &mut Client, topic: &str, producer: usize, sequence: i32) -> Par
 
 fn flood_producers(teams: &Teams, size: usize) -> Box<dyn Any> {
     teams.topic("red", "red.events", 1, &[]);
-    let (mut client, most) = (teams.wire("red"), size / 512);
+    let mut client = teams.wire("red");
+    let most = size / 512;
     let mut red = |producer, sequence| send(&mut client, "red.events", producer, sequence);
     let taken = (0..10 * most).filter(|producer| red(*producer, 0).error_code == 0).count();
     assert!((most * 4 / 5..most).contains(&taken), "{taken} of {most}");

@@ -74,7 +74,8 @@ fn subjects_and_contexts_belong_to_the_owner_of_their_prefix() {
     let referring = json!({"schema": r#"{"type": "array", "items": "R"}"#,
         "references": [{"name": "R", "subject": "red.t-shop.Paid", "version": 1}]});
     let added = teams.must("blue", "POST", "/registry/subjects/blue.List/versions", &referring.to_string());
-    let (id, path) = (&added["id"], "/registry/subjects/red.t-shop.Paid/versions/1");
+    let id = &added["id"];
+    let path = "/registry/subjects/red.t-shop.Paid/versions/1";
     assert_eq!(teams.must("red", "GET", &format!("{path}/referencedby"), ""), json!([id]));
     let (_, refusal) = teams.http("red", "DELETE", path, "");
     assert!(refusal.contains(&format!("Schema {id} ")) && !refusal.contains("blue"), "{refusal}");

@@ -102,7 +102,8 @@ impl Teams {
 
     /// Sends an HTTP request, and reads nothing. A path without a leading slash is below `/api/v1/`.
     pub(super) fn send(&self, user: &str, method: &str, path: &str, body: &str) -> TcpStream {
-        let (address, base) = (self.broker.admin, if path.starts_with('/') { "" } else { "/api/v1/" });
+        let address = self.broker.admin;
+        let base = if path.starts_with('/') { "" } else { "/api/v1/" };
         let mut stream = TcpStream::connect(address).expect("the interface listens");
         stream.set_read_timeout(Some(DEADLINE)).expect("set");
         let request = format!(

@@ -82,7 +82,8 @@ fn take_segments(teams: &Teams, size: usize) -> Box<dyn Any> {
 }
 
 fn pipeline(teams: &Teams, count: usize, bytes: usize) -> Vec<PartitionProduceResponse> {
-    let (mut client, request) = (teams.wire("red"), produce_request("red.flood", 0, &[&"x".repeat(bytes)], -1));
+    let mut client = teams.wire("red");
+    let request = produce_request("red.flood", 0, &[&"x".repeat(bytes)], -1);
     for _ in 0..count {
         client.send(&request, 9);
     }
@@ -94,7 +95,8 @@ fn pipeline(teams: &Teams, count: usize, bytes: usize) -> Vec<PartitionProduceRe
 /// Writes to a new `topic` until the disk's pool refuses its `owner`.
 fn fill(teams: &Teams, user: &str, topic: &str, owner: &str) {
     teams.topic(user, topic, 1, &[NO_FLUSH]);
-    let (mut client, request) = (teams.wire(user), produce_request(topic, 0, &[&"x".repeat(16_000)], -1));
+    let mut client = teams.wire(user);
+    let request = produce_request(topic, 0, &[&"x".repeat(16_000)], -1);
     let refusal = until("a refusal", || {
         let mut answers = (0..30).map(|_| client.call(&request, 9).responses.remove(0).partition_responses.remove(0));
         answers.find(|answer| answer.error_code != 0).filter(|_| is_full(teams, "disk"))
@@ -105,7 +107,8 @@ fn fill(teams: &Teams, user: &str, topic: &str, owner: &str) {
 }
 
 fn write(teams: &Teams, user: &str, configs: &[(&str, &str)]) {
-    let (name, mut client) = (teams.fresh(user), teams.wire(user));
+    let name = teams.fresh(user);
+    let mut client = teams.wire(user);
     teams.topic(user, &name, 1, configs);
     for offset in 0..2 {
         assert_eq!(client.produce(&name, 0, &[&"x".repeat(3_000)]), Ok(offset));

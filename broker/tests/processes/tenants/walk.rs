@@ -43,7 +43,8 @@ fn own_kib(teams: &Teams) -> usize {
 }
 
 fn walk(kind: Kind) {
-    let (trial, name) = (trial(kind), kind.name());
+    let trial = trial(kind);
+    let name = kind.name();
     let others_work = |teams: &Teams| {
         ["blue", "admin"].into_iter().for_each(|user| (trial.work)(teams, user));
         let used = own_kib(teams);

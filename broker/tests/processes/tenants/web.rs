@@ -54,7 +54,8 @@ pub(super) const SEARCHES: Trial = Trial {
         teams.must(user, "PUT", &format!("{store}/keys/a"), "one");
         let mut tail = served(teams.send(user, "GET", &format!("{store}/tail?from=0"), ""));
         assert_eq!(teams.must(user, "GET", &format!("{store}/records"), "")["records"][0]["value"], "one");
-        let (mut events, mut buffer) = (String::new(), [0; 4_096]);
+        let mut events = String::new();
+        let mut buffer = [0; 4_096];
         until("the tail has the record", || {
             let count = tail.read(&mut buffer).expect("events");
             events.push_str(&String::from_utf8_lossy(&buffer[..count]));
@@ -106,7 +107,8 @@ fn store(teams: &Teams, user: &str) -> String {
 fn begin(teams: &Teams, user: &str, line: &str, more: &str) -> TcpStream {
     let mut stream = TcpStream::connect(teams.broker.admin).expect("the interface listens");
     stream.set_read_timeout(Some(DEADLINE)).expect("set");
-    let (line, login) = (line.replace(' ', " /api/v1/"), Teams::authorization(user));
+    let line = line.replace(' ', " /api/v1/");
+    let login = Teams::authorization(user);
     stream.write_all(format!("{line} HTTP/1.1\r\nHost: localhost\r\n{login}{more}").as_bytes()).expect("sent");
     stream
 }
@@ -138,7 +140,8 @@ fn set_quota(teams: &Teams, entity: &Value, key: &str, rate: f64) {
 #[test]
 fn a_quota_holds_no_memory_and_spares_the_probes() {
     let teams = Teams::start(&[]);
-    let (red, blue) = (store(&teams, "red"), store(&teams, "blue"));
+    let red = store(&teams, "red");
+    let blue = store(&teams, "blue");
     teams.must("red", "PUT", &format!("{red}/keys/a"), &"x".repeat(50_000));
     set_quota(&teams, &json!({"user": "red"}), "consumer_byte_rate", 100.0);
     teams.must("red", "GET", &format!("{red}/records"), "");
@@ -160,7 +163,8 @@ fn a_quota_holds_no_memory_and_spares_the_probes() {
 #[test]
 fn stalled_logins_block_no_upload_and_a_wait_keeps_no_right() {
     let teams = Teams::start(&[]);
-    let (red, blue) = (store(&teams, "red"), store(&teams, "blue"));
+    let red = store(&teams, "red");
+    let blue = store(&teams, "blue");
     let chunked = "Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n";
     let stalled = [(); 48].map(|()| begin(&teams, "", "POST session", chunked));
     let mut late = begin(&teams, "blue", &format!("PUT {blue}/keys/late"), chunked);

@@ -95,7 +95,8 @@ pub(super) const REMOTE_CACHE: Trial = Trial {
     settings: &["log.retention.check.interval.ms=50"],
     flood: hold_remote_blocks,
     work: |teams, user| {
-        let (topic, mut client) = (tiered_topic(teams, user, 1), teams.wire(user));
+        let topic = tiered_topic(teams, user, 1);
+        let mut client = teams.wire(user);
         until("the remote record", || {
             let mut answer = client.call(&fetch_request(&topic, 0, 0, 500), 12);
             answer.responses[0].partitions[0].records.take().filter(|records| records.len() > REMOTE_RECORD)
@@ -115,11 +116,13 @@ fn wide_fetch(user: &str, partitions: impl Iterator<Item = i32>, wait_ms: i32) -
 
 /// Returns a client whose fetch waits, or `None` if the fetch is answered at once.
 fn waiting_fetch(teams: &Teams, user: &str, width: usize) -> Option<Client> {
-    let (mut client, before) = (teams.wire(user), teams.metric(RESPONSE_BYTES));
+    let mut client = teams.wire(user);
+    let before = teams.metric(RESPONSE_BYTES);
     client.send(&wide_fetch(user, std::iter::repeat_n(0, width), 600_000), 12);
     client.stream.set_nonblocking(true).expect("set");
     let waits = until("a wait or an answer", || {
-        let (is_counted, is_answered) = (teams.metric(RESPONSE_BYTES) > before, client.stream.peek(&mut [0]).is_ok());
+        let is_counted = teams.metric(RESPONSE_BYTES) > before;
+        let is_answered = client.stream.peek(&mut [0]).is_ok();
         (is_counted || is_answered).then_some(!is_answered)
     });
     waits.then_some(client)
@@ -136,7 +139,9 @@ fn share_fetch(teams: &Teams, client: &mut Client, user: &str) -> ShareFetchResp
 
 /// Creates a topic whose first `records` are only in the store, each in an object of its own.
 fn tiered_topic(teams: &Teams, user: &str, records: i64) -> String {
-    let (topic, mut client, value) = (teams.fresh(user), teams.wire(user), "v".repeat(REMOTE_RECORD));
+    let topic = teams.fresh(user);
+    let mut client = teams.wire(user);
+    let value = "v".repeat(REMOTE_RECORD);
     let tiered = [("remote.storage.enable", "true"), ("segment.bytes", "1048576"), ("local.retention.bytes", "1")];
     teams.topic(user, &topic, 1, &tiered);
     (0..=records).for_each(|offset| assert_eq!(client.produce(&topic, 0, &[&value]), Ok(offset)));
@@ -164,7 +169,8 @@ fn hold_remote_blocks(teams: &Teams, size: usize) -> Box<dyn Any> {
 #[test]
 fn the_idle_connections_of_a_deleted_user_end() {
     let teams = Teams::start(&[]);
-    let (mut red, mut blue) = (teams.wire("red"), teams.wire("blue"));
+    let mut red = teams.wire("red");
+    let mut blue = teams.wire("blue");
     teams.must("admin", "DELETE", "users/red", "");
     assert!(red.is_closed());
     assert_eq!(blue.create_topic("blue.t", 1, &[]), 0);
@@ -178,7 +184,8 @@ fn refused_batches_take_further_places_or_end_their_connection() {
     let mut request = produce_request("red.missing", 0, &["x"], -1);
     let data = request.topic_data[0].partition_data.remove(0).with_records(Some(batch));
     request.topic_data[0].partition_data.extend((0..4_000).map(|number| data.clone().with_index(number)));
-    let (mut first, mut second) = (teams.wire("red"), teams.wire("red"));
+    let mut first = teams.wire("red");
+    let mut second = teams.wire("red");
     assert!(first.try_call(&request, 9).is_some());
     let leaked: Vec<Client> = (0..64).map_while(|_| teams.try_wire("red")).collect();
     assert_eq!(leaked.len(), 56 - 3);

@@ -39,7 +39,8 @@ impl Change {
 pub(crate) fn alter(user: &str, changes: &[Change]) -> RequestKind {
     let mut request = m::AlterUserScramCredentialsRequest::default();
     for change in changes {
-        let (name, mechanism) = (text(user), change.mechanism().code());
+        let name = text(user);
+        let mechanism = change.mechanism().code();
         match change {
             Change::Set { credential, salt, salted } => request.upsertions.push(
                 ScramCredentialUpsertion::default()
@@ -81,8 +82,8 @@ pub fn described(response: ResponseKind) -> Result<Outcomes<String, Vec<ScramCre
     let mut users = Vec::new();
     for row in response.results {
         let known = row.credential_infos.iter().filter_map(|info| {
-            let (mechanism, iterations) =
-                (ScramMechanism::from_code(info.mechanism)?, info.iterations.try_into().ok()?);
+            let mechanism = ScramMechanism::from_code(info.mechanism)?;
+            let iterations = info.iterations.try_into().ok()?;
             Some(ScramCredential { mechanism, iterations })
         });
         let mut credentials: Vec<ScramCredential> = known.collect();

@@ -10,7 +10,8 @@ pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> Assignmen
             continue;
         }
         // If the partitions do not divide evenly, the first `more` members get one extra partition each.
-        let (share, more) = (count / wanting.len(), count % wanting.len());
+        let share = count / wanting.len();
+        let more = count % wanting.len();
         let mut partitions = partitions_of(topic, *count);
         for (at, member) in wanting.into_iter().enumerate() {
             if let Some(assigned) = assignment.get_mut(&member.id) {

@@ -67,10 +67,14 @@ fn an_address_that_refuses_connections_is_skipped() {
 fn a_degraded_broker_is_asked_only_if_no_other_answers() {
     for (dead, stopped, is_other) in [(vec![], vec![], true), (vec![9002], vec![], false), (vec![], vec![9002], false)]
     {
-        let (mut net, mut machine) = (Net::new(&[]), bare("x:7001"));
-        (net.dead, net.stopped, net.manual) = (dead, stopped, true);
+        let mut net = Net::new(&[]);
+        let mut machine = bare("x:7001");
+        net.dead = dead;
+        net.stopped = stopped;
+        net.manual = true;
         net.run(&mut machine);
-        let (sent, metadata) = (net.next(), net.metadata().with_unknown_tagged_field(10_006, vec![0, 0, 0, 1].into()));
+        let sent = net.next();
+        let metadata = net.metadata().with_unknown_tagged_field(10_006, vec![0, 0, 0, 1].into());
         net.answer(&mut machine, &sent, ResponseKind::Metadata(metadata));
         net.manual = false;
         machine.0.send(net.now.instant, Target::Any, list(), SECOND * 5);
@@ -81,8 +85,10 @@ fn a_degraded_broker_is_asked_only_if_no_other_answers() {
 
 #[test]
 fn a_degraded_broker_is_tried_again_after_a_minute() {
-    let (net, mut machine) = (Net::new(&[]), bare("x:7001"));
-    let (metadata, now) = (&mut machine.0.metadata, net.now.instant);
+    let net = Net::new(&[]);
+    let mut machine = bare("x:7001");
+    let metadata = &mut machine.0.metadata;
+    let now = net.now.instant;
     metadata.apply(now, net.metadata().with_unknown_tagged_field(10_006, vec![0, 0, 0, 1].into()), SECOND, SECOND);
     for (seconds, avoided) in [(59, Some(1)), (60, None)] {
         metadata.apply(now.after(SECOND * seconds), net.metadata(), SECOND, SECOND);
@@ -92,7 +98,8 @@ fn a_degraded_broker_is_tried_again_after_a_minute() {
 
 #[test]
 fn late_metadata_count_if_no_other_broker_has_answered() {
-    let (mut net, mut machine) = (Net::new(&[]), bare("x:7001,y:7002"));
+    let mut net = Net::new(&[]);
+    let mut machine = bare("x:7001,y:7002");
     net.manual = true;
     net.pass(&mut machine, 2 * SECOND);
     for _ in 0..2 {
@@ -252,7 +259,8 @@ fn a_group_has_its_own_connection_and_moves_with_its_coordinator() {
     machine.0.send(net.now.instant, Target::Broker(1), list(), SECOND * 9);
     machine.0.send(net.now.instant, Target::Coordinator(Arc::from("g")), heartbeat(), SECOND * 9);
     net.pass(&mut machine, SECOND);
-    let (data, group) = (net.next(), net.next());
+    let data = net.next();
+    let group = net.next();
     assert_eq!((data.port, group.port), (9001, 9001));
     assert_ne!(data.connection, group.connection, "a long poll must not delay heartbeats");
     assert_eq!(machine.0.coordinator("g"), Some(1));

@@ -131,7 +131,8 @@ impl Coordinators {
     /// Removes the waiting requests that have timed out. Returns each request's id and the cause of the timeout. The
     /// cause is the broker's error in the group's last FindCoordinator response, if any.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(RequestId, Option<ClientError>)> {
-        let (groups, mut late) = (&mut self.groups, Vec::new());
+        let groups = &mut self.groups;
+        let mut late = Vec::new();
         self.waited_for.retain(|name| {
             let Some(group) = groups.get_mut(name) else { return false };
             let refusal = group.refusal.as_ref().filter(|error| error.code().is_some());

@@ -141,7 +141,8 @@ impl Cluster {
         if self.doubt.next > now {
             return;
         }
-        let (first, mut longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        let first = self.config.retry_backoff;
+        let mut longest = self.config.retry_backoff_max;
         if self.doubt.attempts < EAGER_ATTEMPTS {
             longest = longest.min(EAGER_BACKOFF.max(first));
         }

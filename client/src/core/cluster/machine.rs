@@ -235,7 +235,9 @@ impl Cluster {
                 self.refusals.admitted();
                 self.reach.broker |= key.broker().is_some();
                 if let Some(link) = self.links.get_mut(key) {
-                    (link.failures, link.error, link.mute) = (0, None, false);
+                    link.failures = 0;
+                    link.error = None;
+                    link.mute = false;
                 }
             }
             Ok(FrameOutcome::Renegotiate(frame)) => self.outputs.push_back(NetOutput::Write { connection: id, frame }),
@@ -267,7 +269,9 @@ impl Cluster {
         if connection.is_ready() {
             tracing::warn!(address = %connection.address, %reason, "connection lost");
         }
-        let (key, is_mute, addresses) = (*key, connection.is_negotiating(), Arc::clone(&connection.address));
+        let key = *key;
+        let is_mute = connection.is_negotiating();
+        let addresses = Arc::clone(&connection.address);
         let retriable = || ClientError::NoBroker { addresses, reason: Arc::from(reason.to_string()) };
         let error = if reason.is_retriable() || reason.is_refusal() { reason.clone() } else { retriable() };
         self.ended(now, id, &error);
@@ -286,7 +290,8 @@ impl Cluster {
         tracing::debug!(address = %connection.address, %reason, "connection ended");
         let mut failed = Vec::new();
         if let Some(link) = self.links.get_mut(&key) {
-            let (first, longest) = (self.config.reconnect_backoff, self.config.reconnect_backoff_max);
+            let first = self.config.reconnect_backoff;
+            let longest = self.config.reconnect_backoff_max;
             link.connection = None;
             link.moved_to(&connection.address);
             link.failed(reason, connection.is_negotiating());
@@ -392,7 +397,8 @@ impl Cluster {
             .collect();
         for (id, what) in expired {
             let Some((key, connection)) = self.connections.get(&id) else { continue };
-            let (key, is_ready) = (*key, connection.is_ready());
+            let key = *key;
+            let is_ready = connection.is_ready();
             let error = if is_ready { ClientError::timeout(what, None) } else { self.no_answer(key, connection) };
             self.close(now, id, &error);
             if is_ready && let Some(link) = self.links.get_mut(&key) {
@@ -447,7 +453,8 @@ impl Cluster {
     }
 
     pub(super) fn metadata_answer(&mut self, now: Instant, result: Result<ResponseKind>) {
-        let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        let first = self.config.retry_backoff;
+        let longest = self.config.retry_backoff_max;
         match result {
             Ok(ResponseKind::Metadata(response)) => {
                 self.metadata.apply(now, response, first, self.config.metadata_max_age);
@@ -469,7 +476,8 @@ impl Cluster {
     }
 
     pub(super) fn coordinator_answer(&mut self, now: Instant, group: &CoordinatorKey, result: Result<ResponseKind>) {
-        let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
+        let first = self.config.retry_backoff;
+        let longest = self.config.retry_backoff_max;
         let pause = self.random.backoff(first, longest, self.coordinators.failures(group));
         let found = coordinators::read(result);
         if let Ok(node) = &found {

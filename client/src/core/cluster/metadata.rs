@@ -268,14 +268,16 @@ impl Metadata {
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;
-        (self.version, self.applied_at) = (self.version + 1, now);
+        self.version = self.version + 1;
+        self.applied_at = now;
         self.next_try = now.after(pause);
         self.expires = now.after(max_age);
         self.cluster_id = response.cluster_id.as_ref().map(|id| Arc::from(id.as_str()));
         self.controller = response.controller_id.0;
         let avoided = response.unknown_tagged_fields.get(&AVOID_TAG).and_then(|id| id.first_chunk().copied());
         if avoided.is_some() || self.avoided_until <= now {
-            (self.avoided, self.avoided_until) = (avoided.map(i32::from_be_bytes), now.after(AVOIDANCE));
+            self.avoided = avoided.map(i32::from_be_bytes);
+            self.avoided_until = now.after(AVOIDANCE);
         }
         if !response.brokers.is_empty() {
             self.nodes.clear();
@@ -283,7 +285,8 @@ impl Metadata {
         for broker in &response.brokers {
             self.add_node(broker.node_id.0, &broker.host, broker.port, broker.rack.as_deref());
         }
-        let (mut leaderless, mut missing) = (false, false);
+        let mut leaderless = false;
+        let mut missing = false;
         for topic in response.topics {
             let Some(name) = topic.name.clone() else { continue };
             let Some((name, _)) = self.interest.get_key_value(&*name.0) else { continue };
@@ -403,14 +406,16 @@ impl Metadata {
     /// `leader_epoch` was newer than the cached epoch; otherwise nothing changes.
     pub(crate) fn hint(&mut self, topic: &str, partition: i32, leader: i32, leader_epoch: LeaderEpoch) -> bool {
         let Some((name, known)) = self.topics.get_key_value(topic) else { return false };
-        let (name, len) = (Arc::clone(name), known.partitions.len());
+        let name = Arc::clone(name);
+        let len = known.partitions.len();
         let Some(at) = usize::try_from(partition).ok().filter(|at| *at < len) else { return false };
         let known = self.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(at));
         let Some(known) = known.filter(|known| leader >= 0 && leader_epoch > known.leader_epoch) else { return false };
         if known.last_leader >= 0 && known.last_leader != leader {
             self.left.insert(known.last_leader);
         }
-        (known.leader, known.last_leader) = (leader, leader);
+        known.leader = leader;
+        known.last_leader = leader;
         known.leader_epoch = leader_epoch;
         self.moved.push(TopicPartition::new(name, partition));
         true

@@ -231,7 +231,8 @@ impl Cluster {
             None if link.connection.is_none() => None,
             _ => {
                 let (host, port) = self.address(key)?;
-                let (address, reason) = (format!("{host}:{port}").into(), self.reason(key).into());
+                let address = format!("{host}:{port}").into();
+                let reason = self.reason(key).into();
                 Some(ClientError::BrokerUnreachable { broker: key.broker()?, address, reason })
             }
         }

@@ -38,7 +38,8 @@ pub(super) struct Refusals {
 impl Refusals {
     /// Records that a connection has become ready.
     pub(super) fn admitted(&mut self) {
-        (self.last, self.is_general) = (None, false);
+        self.last = None;
+        self.is_general = false;
     }
 }
 

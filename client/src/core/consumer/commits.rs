@@ -303,7 +303,8 @@ impl ConsumerCore {
                 && let Some(member) = &mut group.incremental
             {
                 // The response with the new member epoch was lost. Another heartbeat fetches that epoch.
-                (member.awaits_epoch, group.next_heartbeat) = (true, now);
+                member.awaits_epoch = true;
+                group.next_heartbeat = now;
                 self.commits.put_back(commit);
                 return None;
             }

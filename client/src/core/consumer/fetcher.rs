@@ -241,7 +241,8 @@ impl ConsumerCore {
         }
         if row.preferred_read_replica.0 >= 0 {
             reader.fetching = None;
-            let (broker, client) = (row.preferred_read_replica.0, &self.config.client);
+            let broker = row.preferred_read_replica.0;
+            let client = &self.config.client;
             if reader.stays_at_leader(now) {
                 // The leader recommends a follower although the request had no rack. Ignore the recommendation, and
                 // back off so that the consumer does not refetch in a tight loop.

@@ -281,7 +281,8 @@ impl ConsumerCore {
             return self.advance_incremental(now);
         }
         self.send_heartbeat(now);
-        let (cooperative, is_leaving) = (self.is_cooperative(), self.is_leaving());
+        let cooperative = self.is_cooperative();
+        let is_leaving = self.is_leaving();
         let Some(group) = &mut self.group else { return };
         let alive = group.last_poll.is_some_and(|at| at.after(self.config.max_poll_interval) > now);
         match &group.phase {
@@ -331,7 +332,8 @@ impl ConsumerCore {
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         for partition in &partitions {
             let Some(entry) = self.readers.slot(partition).and_then(|slot| self.readers.at_mut(slot)) else { continue };
-            (entry.reader.is_closing, entry.may_return) = (true, matches!(then, AfterRevocation::Join));
+            entry.reader.is_closing = true;
+            entry.may_return = matches!(then, AfterRevocation::Join);
         }
         let Some(group) = &mut self.group else { return };
         group.phase = Phase::Draining(now.after(self.drain_timeout), partitions, then);

@@ -25,7 +25,9 @@ impl ConsumerCore {
     /// Stops returning records and taking part in rebalances. The consumer keeps its partitions until it leaves, so
     /// that it can commit their offsets.
     pub(crate) fn stop_reading(&mut self, is_dropped: bool) {
-        (self.is_stopping, self.is_dropped, self.changed) = (true, is_dropped, true);
+        self.is_stopping = true;
+        self.is_dropped = is_dropped;
+        self.changed = true;
         self.readers.close_all();
     }
 
@@ -92,7 +94,9 @@ impl ConsumerCore {
     }
 
     pub(super) fn leave_at_once(&mut self, now: Instant) {
-        (self.leaving, self.is_stopping, self.changed) = (None, false, true);
+        self.leaving = None;
+        self.is_stopping = false;
+        self.changed = true;
         self.readers.clear();
         self.selection = Selection::Nothing;
         let is_silent = !self.announces_leaving();

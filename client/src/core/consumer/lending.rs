@@ -62,7 +62,8 @@ impl ConsumerCore {
 
     pub(crate) fn end_lending(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) {
         scheduler.ids().into_iter().for_each(|id| self.review_loan(loans, scheduler, id, true));
-        (self.readers.touched, self.changed) = (None, true);
+        self.readers.touched = None;
+        self.changed = true;
     }
 
     /// The records and the bytes that a window may have. Each partition has its own share, so a slow one takes nothing
@@ -74,7 +75,8 @@ impl ConsumerCore {
 
     /// Moves buffered records to their windows. Returns whether more may be ready.
     pub(crate) fn lend(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) -> Result<bool> {
-        let ((records, bytes), mut left) = (self.window_size(scheduler), BATCH);
+        let (records, bytes) = self.window_size(scheduler);
+        let mut left = BATCH;
         while left > 0 {
             let Some(slot) = self.readers.next_ready(1) else { return Ok(false) };
             let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return Ok(false) };
@@ -109,7 +111,8 @@ impl ConsumerCore {
 
     /// Moves the receipts behind the finished records, and passes revocations, pauses and seeks on to the windows.
     pub(crate) fn review_loans(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) {
-        (scheduler.drain_timeout, scheduler.is_shared) = (self.drain_timeout, self.readers.len() > 1);
+        scheduler.drain_timeout = self.drain_timeout;
+        scheduler.is_shared = self.readers.len() > 1;
         self.readers.file_dirty();
         let mut ids = scheduler.take_changed();
         ids.extend(self.readers.touched.replace(BTreeSet::new()).unwrap_or_default());
@@ -130,7 +133,8 @@ impl ConsumerCore {
 
     /// Returns whether the window goes on. If not, the reader returns to the first unfinished record.
     fn move_receipt(&mut self, scheduler: &mut Scheduler<ConsumerRecord>, slot: Slot, ends: bool) -> bool {
-        let ((records, bytes), is_drain_over) = (self.window_size(scheduler), self.withholds_records());
+        let (records, bytes) = self.window_size(scheduler);
+        let is_drain_over = self.withholds_records();
         let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return false };
         // A rewind, or the deletion of the topic, has voided the receipt.
         let Some(window) = scheduler.window(*id).filter(|_| reader.receipts.lent.is_some()) else { return false };

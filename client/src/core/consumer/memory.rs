@@ -98,7 +98,8 @@ impl Opened {
     /// Copies about `room` bytes from `position` on. If records remain, it also returns the offset before them. An
     /// unreadable record remains, so that the reader reports it in its turn.
     pub(super) fn excerpt(mut self, position: Offset, room: usize) -> (Self, Option<Offset>) {
-        let (mut copies, mut bytes) = (Vec::<Record>::new(), 0);
+        let mut copies = Vec::<Record>::new();
+        let mut bytes = 0;
         let cut = loop {
             match self.next_record() {
                 Some(Ok(record)) if record.offset < position => {}

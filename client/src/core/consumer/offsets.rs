@@ -110,7 +110,8 @@ impl ConsumerCore {
             let cause = ClientError::broker("TxnOffsetCommit", ErrorCode::UnknownMemberId);
             return Err(ClientError::MustAbort { cause: Box::new(cause) });
         }
-        let (member_id, instance_id) = (group.member_id.clone(), self.config.group_instance_id.clone());
+        let member_id = group.member_id.clone();
+        let instance_id = self.config.group_instance_id.clone();
         Ok(GroupOffsets { generation: group.generation, member_id, instance_id, ..offsets })
     }
 

@@ -24,9 +24,15 @@ use crate::model::{OffsetAndMetadata, TopicPartition};
 impl Reader {
     /// Makes a parked reader look up the committed offset. It commits nothing until then.
     pub(super) fn unpark(&mut self) {
-        (self.is_closing, self.switched_back, self.retry_at) = (false, false, Instant::ZERO);
-        (self.processed, self.preferred, self.wrong_metadata) = (None, None, None);
-        (self.checked_epoch, self.high_watermark, self.failures) = (-1, -1, 0);
+        self.is_closing = false;
+        self.switched_back = false;
+        self.retry_at = Instant::ZERO;
+        self.processed = None;
+        self.preferred = None;
+        self.wrong_metadata = None;
+        self.checked_epoch = -1;
+        self.high_watermark = -1;
+        self.failures = 0;
         self.kept = match std::mem::replace(&mut self.stage, Stage::Committed) {
             Stage::Committed => self.kept.take(),
             Stage::Reading | Stage::Validating(_) => Some(Stage::Reading),
@@ -50,10 +56,12 @@ impl Readers {
         self.last_id += 1;
         let id = self.last_id;
         let Some(entry) = self.known(partition) else { return };
-        let (reader, ended) = (&mut entry.reader, std::mem::replace(&mut entry.id, id));
+        let reader = &mut entry.reader;
+        let ended = std::mem::replace(&mut entry.id, id);
         let receipts = std::mem::take(&mut reader.receipts);
         (reader.position, reader.leader_epoch) = receipts.limit((reader.position, reader.leader_epoch));
-        (reader.rereads, entry.may_return) = (true, false);
+        reader.rereads = true;
+        entry.may_return = false;
         if std::mem::take(&mut entry.is_split) {
             self.woken.insert(ended);
             self.await_handlers(partition, receipts.numbers());
@@ -79,7 +87,10 @@ impl Readers {
         let rewind = |Entry { reader, is_uncovered, .. }: &mut Entry| {
             let left = reader.has_position().then_some((reader.position, ResetCause::NotCommitted));
             reader.find(Stage::Committed);
-            (reader.processed, reader.receipts, reader.left, *is_uncovered) = (None, Receipts::default(), left, false);
+            reader.processed = None;
+            reader.receipts = Receipts::default();
+            reader.left = left;
+            *is_uncovered = false;
         };
         self.for_each(rewind);
         self.parked.values_mut().for_each(rewind);

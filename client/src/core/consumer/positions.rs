@@ -202,7 +202,8 @@ impl ConsumerCore {
         let Some(id) = self.begin_lookup(now, asks.clone(), LookupPurpose::Validate) else { return };
         for partition in asks.keys() {
             if let Some(reader) = self.readers.get_mut(partition) {
-                (reader.stage, reader.fetching) = (Stage::Validating(id), None);
+                reader.stage = Stage::Validating(id);
+                reader.fetching = None;
             }
         }
     }

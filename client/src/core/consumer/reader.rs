@@ -215,8 +215,11 @@ impl Reader {
     pub(super) fn refetch(&mut self) {
         self.chunks.clear();
         self.close_batch();
-        (self.buffered, self.batches, self.lacks_room) = (0, 0, false);
-        (self.next_fetch, self.fetching) = (self.position, None);
+        self.buffered = 0;
+        self.batches = 0;
+        self.lacks_room = false;
+        self.next_fetch = self.position;
+        self.fetching = None;
     }
 
     /// Whether the last buffered batch has a higher leader epoch than the last consumed record.
@@ -251,7 +254,9 @@ impl Reader {
 
     fn clear(&mut self) {
         self.refetch();
-        (self.kept, self.left, self.rereads) = (None, None, false);
+        self.kept = None;
+        self.left = None;
+        self.rereads = false;
         self.retry_at = Instant::ZERO;
         self.corrupt_at = None;
         self.found_corruption = false;
@@ -407,7 +412,8 @@ impl Reader {
                 return Ok(None);
             }
             let Some((records, leader_epoch, last_offset)) = &mut self.records else { return Ok(None) };
-            let (leader_epoch, last_offset) = (*leader_epoch, *last_offset);
+            let leader_epoch = *leader_epoch;
+            let last_offset = *last_offset;
             match records.next_record() {
                 Some(Ok(record)) if record.offset < self.position => {}
                 Some(Ok(record)) => {
@@ -442,7 +448,8 @@ impl Reader {
     fn corrupt(&mut self, partition: &TopicPartition, error: &RecordError) -> ClientError {
         let position = self.position;
         self.clear();
-        (self.corrupt_at, self.found_corruption) = (Some(position), true);
+        self.corrupt_at = Some(position);
+        self.found_corruption = true;
         corrupt(partition, position, error)
     }
 }

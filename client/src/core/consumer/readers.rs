@@ -173,7 +173,9 @@ impl Readers {
                 continue;
             }
             self.last_id += 1;
-            let (reader, id, filed) = (Reader::new(Stage::Committed), self.last_id, SetMembership::default());
+            let reader = Reader::new(Stage::Committed);
+            let id = self.last_id;
+            let filed = SetMembership::default();
             let entry = Entry {
                 partition,
                 reader,
@@ -341,7 +343,8 @@ impl Readers {
                 self.sets.taken += 1;
                 return Some(slot);
             }
-            (entry.filed.is_ready, self.sets.taken) = (is_ready, 0);
+            entry.filed.is_ready = is_ready;
+            self.sets.taken = 0;
             self.sets.ready.pop_front();
             self.sets.ready.extend(is_ready.then_some(slot));
         }
@@ -354,7 +357,8 @@ impl Readers {
         if held == filed.held {
             return;
         }
-        let (before, most) = (std::mem::replace(&mut filed.held, held), self.budget.share(1));
+        let before = std::mem::replace(&mut filed.held, held);
+        let most = self.budget.share(1);
         let was_full = self.is_full();
         self.sets.held = self.sets.held.plus(held).minus(before);
         let ends_wait = self.can_expand() && !self.sets.waiting.is_empty();
@@ -370,7 +374,8 @@ impl Readers {
         if !std::mem::replace(&mut entry.has_moved, true) {
             self.sets.moved.push(slot);
         }
-        let (was_full, open_until) = (entry.reader.is_full(config), entry.reader.open_until());
+        let was_full = entry.reader.is_full(config);
+        let open_until = entry.reader.open_until();
         let record = entry.reader.next(&entry.partition, config, may_expand);
         entry.is_uncovered |= matches!(record, Ok(Some(_)));
         // The memory changes only between batches.

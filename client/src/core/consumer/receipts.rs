@@ -103,7 +103,8 @@ impl ConsumerCore {
         reader.processed = Some((reader.position, reader.leader_epoch));
         let Some(record) = record else { return Ok(None) };
         self.counts.records += 1;
-        let (assignment, number) = (AssignmentId { id: *id, slot }, self.counts.records);
+        let assignment = AssignmentId { id: *id, slot };
+        let number = self.counts.records;
         reader.receipts.unfinished.insert(number, before);
         let ticket = DeliveryId { assignment, number, offset: record.offset, topic_id: reader.topic_id };
         Ok(Some((record, ticket)))
@@ -198,7 +199,8 @@ impl ConsumerCore {
         let Some(entry) = entry else { return };
         entry.is_split = false;
         entry.reader.retry_at = now.instant.after(self.config.client.retry_backoff_max);
-        let (partition, numbers) = (entry.partition.clone(), entry.reader.receipts.numbers());
+        let partition = entry.partition.clone();
+        let numbers = entry.reader.receipts.numbers();
         self.readers.await_handlers(&partition, numbers);
     }
 

@@ -96,7 +96,8 @@ impl Session {
             self.known.clone_from(&self.wanted);
             self.topics.clear();
             self.epoch = OPEN_EPOCH;
-            let (id, epoch) = (self.id, if opens { OPEN_EPOCH } else { SESSIONLESS_EPOCH });
+            let id = self.id;
+            let epoch = if opens { OPEN_EPOCH } else { SESSIONLESS_EPOCH };
             return Changes { id, epoch, named: self.wanted.iter().copied().collect(), forgotten: Vec::new() };
         }
         let (named, mut forgotten): (Vec<_>, Vec<_>) = changed.into_iter().partition(|it| self.wanted.contains(it));
@@ -107,6 +108,7 @@ impl Session {
 
     /// Notes a response without an error of the whole fetch.
     pub(super) fn answered(&mut self, id: i32) {
-        (self.id, self.epoch) = (id, self.epoch.checked_add(1).unwrap_or(1));
+        self.id = id;
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
     }
 }

@@ -83,7 +83,8 @@ impl StoreCore {
         }
         let request = self.cluster.send_on(now.instant, leader.0, lane, request, true);
         self.cluster.allow_wait(leader.0, lane, wait);
-        (call.attempt, call.leader) = (Some(Attempt { request, lane, sent: now.instant, wait }), leader);
+        call.attempt = Some(Attempt { request, lane, sent: now.instant, wait });
+        call.leader = leader;
         call.retry_at = now.instant;
         Ok(())
     }
@@ -121,7 +122,8 @@ impl StoreCore {
         };
         match result {
             Ok(Reply::Granted(grant)) if call.is_cancelled && matches!(call.operation, Operation::Acquire(..)) => {
-                (call.stamp, call.doubt) = (call.next_stamp(true), WriteUncertainty::None);
+                call.stamp = call.next_stamp(true);
+                call.doubt = WriteUncertainty::None;
                 call.operation = Operation::Release(grant);
             }
             Ok(reply) => self.finish(id, Ok(reply)),
@@ -147,7 +149,8 @@ impl StoreCore {
             let has_waited = !attempt.wait.is_zero() && now.since(attempt.sent) >= attempt.wait / 2;
             let at = if has_waited { now } else { now.after(pause).min(until) };
             call.failures = if has_waited { 0 } else { call.failures };
-            (call.deadline, call.last_error) = (at.after(config.api_timeout), None);
+            call.deadline = at.after(config.api_timeout);
+            call.last_error = None;
             return self.retry(id, at);
         }
         call.suspect(doubt_after(&error));

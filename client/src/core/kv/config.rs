@@ -32,7 +32,8 @@ impl StoreConfig {
 /// # Errors
 /// The `named` partition does not exist, or the topic has several and none is named.
 pub fn only_partition(topic: &str, named: Option<i32>, count: usize) -> Result<i32> {
-    let (partition, count) = (named.unwrap_or(0), i32::try_from(count).unwrap_or(i32::MAX));
+    let partition = named.unwrap_or(0);
+    let count = i32::try_from(count).unwrap_or(i32::MAX);
     if named.is_none() && count > 1 {
         Err(ClientError::config(format!("a store is one partition, but topic {topic} has {count}: name one of them")))
     } else if (0..count).contains(&partition) {

@@ -164,7 +164,8 @@ impl StoreCore {
     }
 
     fn topic_error(&self) -> Option<ClientError> {
-        let (name, code) = (&self.store.topic, self.cluster.metadata.topics.get(&self.store.topic)?.error);
+        let name = &self.store.topic;
+        let code = self.cluster.metadata.topics.get(&self.store.topic)?.error;
         (code != ErrorCode::None).then(|| ClientError::broker_with("Metadata", code, Some(&format!("topic {name}"))))
     }
 

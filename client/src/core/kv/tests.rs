@@ -113,7 +113,8 @@ fn concurrent_writes_have_their_own_ids_and_only_success_uses_a_sequence() {
     for _ in 0..2 {
         rig.core.write(rig.net.now, &[Write::put("a", "1"), Write::delete("b")]).expect("begun");
     }
-    let (first, second) = (rig.sent(0), rig.sent(0));
+    let first = rig.sent(0);
+    let second = rig.sent(0);
     assert_eq!((stamp(&first), stamp(&second)), ((1, 0, 0), (2, 0, 0)));
     assert_eq!(rig.answer(&first, written(4)), Some(Ok(Reply::Written(4))));
     assert_eq!(stamp(&rig.put_if(4)), (1, 0, 2));
@@ -142,8 +143,10 @@ fn a_refusal_after_a_lost_attempt_is_certain_only_if_that_attempt_must_fail_too(
 #[test]
 fn a_new_leader_ends_the_backoff_and_decides_an_answered_attempt() {
     let mut rig = Rig::new();
-    let (first, mut moved) = (rig.put_if(ABSENT), failed(ErrorCode::NotLeaderOrFollower));
-    (moved.current_leader.leader_id, moved.current_leader.leader_epoch) = (2.into(), 2);
+    let first = rig.put_if(ABSENT);
+    let mut moved = failed(ErrorCode::NotLeaderOrFollower);
+    moved.current_leader.leader_id = 2.into();
+    moved.current_leader.leader_epoch = 2;
     assert_eq!(rig.answer(&first, moved), None);
     let second = rig.sent(0);
     assert_eq!((second.port, stamp(&second)), (9002, stamp(&first)));
@@ -155,7 +158,8 @@ fn a_silent_leader_is_left_also_by_an_attempt_that_waits() {
     let mut rig = Rig::new();
     rig.acquire(60_000);
     let first = rig.sent(0);
-    (rig.net.stopped, rig.net.topics[0].1) = (vec![9001], vec![(2, 2)]);
+    rig.net.stopped = vec![9001];
+    rig.net.topics[0].1 = vec![(2, 2)];
     assert!(rig.poll(1400).is_none(), "the wait is no silence");
     let second = rig.sent(200);
     assert_eq!((second.port, stamp(&second)), (9002, stamp(&first)));
@@ -193,7 +197,8 @@ fn a_lease_counts_from_the_first_attempt_that_can_have_been_written() {
     assert_eq!(headers(&first), "expected.key.offset=-1 lease.ms=3000 wait.ms=1000 ");
     rig.poll(1000);
     rig.answer(&first, refused(ABSENT, 2));
-    let (second, since) = (rig.sent(0), rig.net.now.instant);
+    let second = rig.sent(0);
+    let since = rig.net.now.instant;
     let third = rig.lose(&second);
     rig.poll(1000);
     // The second attempt can still arrive, and the fourth is then its duplicate.
@@ -203,7 +208,8 @@ fn a_lease_counts_from_the_first_attempt_that_can_have_been_written() {
     assert_eq!((grant.renew_at(), grant.held_until()), (since.after(1000 * MILLI), since.after(2850 * MILLI)));
 
     rig.core.renew(rig.net.now, &grant).expect("begun");
-    let (first, since) = (rig.sent(0), rig.net.now.instant);
+    let first = rig.sent(0);
+    let since = rig.net.now.instant;
     let second = rig.lose(&first);
     assert_eq!(headers(&second), "fence=7:l lease.ms=3000 ");
     let renewed = rig.grant(&second, 9);
@@ -215,7 +221,9 @@ fn a_waiting_attempt_holds_up_no_other_call_and_a_renewal_goes_first() {
     let mut rig = Rig::new();
     rig.acquire(60_000);
     rig.acquire(60_000);
-    let (first, second, write) = (rig.sent(0), rig.sent(0), rig.put_if(3));
+    let first = rig.sent(0);
+    let second = rig.sent(0);
+    let write = rig.put_if(3);
     assert!(
         first.connection != second.connection && ![first.connection, second.connection].contains(&write.connection)
     );
@@ -244,7 +252,8 @@ fn a_leader_that_refuses_at_once_is_asked_with_a_backoff_until_the_timeout_ends(
 fn a_cancelled_call_is_not_repeated_and_releases_its_lock() {
     let mut rig = Rig::new();
     let calls = [rig.acquire(60_000), rig.acquire(60_000)];
-    let (winner, loser) = (rig.sent(0), rig.sent(0));
+    let winner = rig.sent(0);
+    let loser = rig.sent(0);
     calls.into_iter().for_each(|call| rig.core.cancel(call));
     assert_eq!((rig.answer(&winner, written(7)), rig.answer(&loser, refused(ABSENT, 7))), (None, None));
     let release = rig.sent(0);

@@ -129,7 +129,8 @@ impl Exchange {
     }
 
     fn message_answered(&mut self, login: &mut Login, response: &SaslAuthenticateResponse) -> Result<Step> {
-        let (code, message) = (ErrorCode::from_code(response.error_code), &response.auth_bytes[..]);
+        let code = ErrorCode::from_code(response.error_code);
+        let message = &response.auth_bytes[..];
         match (std::mem::replace(&mut self.stage, Stage::Ended), code) {
             (Stage::TokenRejected(status), _) => Err(self.refused(login, &status)),
             (_, ErrorCode::SaslAuthenticationFailed) => {

@@ -70,14 +70,17 @@ impl Started {
 fn parse_challenge(text: &str) -> Option<(&str, Vec<u8>, u32)> {
     let mut fields = text.split(',');
     let mut field = |prefix: &str| fields.next()?.strip_prefix(prefix);
-    let (nonce, salt, iterations) = (field("r=")?, field("s=")?, field("i=")?);
+    let nonce = field("r=")?;
+    let salt = field("s=")?;
+    let iterations = field("i=")?;
     Some((nonce, STANDARD.decode(salt).ok().filter(|salt| !salt.is_empty())?, iterations.parse().ok()?))
 }
 
 impl Challenged {
     /// Returns the client's last message, and the signature with which the broker must respond.
     pub(super) fn prove(&self, salted: &[u8]) -> (String, Vec<u8>) {
-        let (mechanism, signed) = (self.stretch.mechanism, self.signed.as_bytes());
+        let mechanism = self.stretch.mechanism;
+        let signed = self.signed.as_bytes();
         let proof = STANDARD.encode(client_proof(mechanism, salted, signed));
         (format!("{},p={proof}", self.reply), hmac(mechanism, Keys::of(mechanism, salted).server_key.expose(), signed))
     }

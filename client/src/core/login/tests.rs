@@ -47,7 +47,8 @@ fn message(sent: &Sent) -> String {
 /// Returns the acknowledgement of a Produce request, and the value of its first record.
 fn acknowledge(sent: &Sent, throttle_ms: i32) -> (ResponseKind, String) {
     let RequestKind::Produce(request) = &sent.request else { panic!("{sent:?}") };
-    let (topic, data) = (&request.topic_data[0], &request.topic_data[0].partition_data[0]);
+    let topic = &request.topic_data[0];
+    let data = &request.topic_data[0].partition_data[0];
     let batch = Batches::new(data.records.clone().unwrap()).next().unwrap().unwrap();
     let value = batch.records(1 << 20).unwrap().next().unwrap().unwrap().value.unwrap();
     let rows = vec![PartitionProduceResponse::default().with_index(data.index)];
@@ -59,7 +60,9 @@ fn acknowledge(sent: &Sent, throttle_ms: i32) -> (ResponseKind, String) {
 impl World {
     fn new(credentials: Credentials) -> Self {
         let mut config = ProducerConfig::new("b1:9001");
-        (config.idempotence, config.linger, config.batch_size) = (false, Duration::ZERO, 1);
+        config.idempotence = false;
+        config.linger = Duration::ZERO;
+        config.batch_size = 1;
         config.delivery_timeout = Duration::from_secs(86_400);
         let mut core = ProducerCore::new(config, Random::new(1)).unwrap();
         core.cluster().log_in(credentials, [7; 32]).unwrap();
@@ -226,7 +229,8 @@ fn a_throttled_broker_is_neither_silent_nor_late() {
     world.finish_login(ErrorCode::None);
     assert_eq!((world.append(0, "a"), world.append(0, "b")), (Ok(true), Ok(true)));
     world.finish_login(ErrorCode::None);
-    let (first, second) = (world.net.next(), world.net.next());
+    let first = world.net.next();
+    let second = world.net.next();
     world.answer(&first, acknowledge(&first, 45_000).0);
     world.net.manual = true;
     assert_eq!(world.append(0, "c"), Ok(true));
@@ -242,9 +246,13 @@ fn a_throttled_broker_is_neither_silent_nor_late() {
 #[test]
 fn renewals_neither_lose_nor_reorder_records() {
     for seed in 0..4 {
-        let (mut world, mut random) = (World::new(plain()), Random::new(Random::seed(&[seed])));
+        let mut world = World::new(plain());
+        let mut random = Random::new(Random::seed(&[seed]));
         let mut session_ends: BTreeMap<ConnectionId, Instant> = BTreeMap::new();
-        let (mut appended, mut written, mut logins, mut checked) = (0, 0, 0, 0);
+        let mut appended = 0;
+        let mut written = 0;
+        let mut logins = 0;
+        let mut checked = 0;
         for step in 0..1_500 {
             let now = world.net.now.instant;
             match random.below(4) {

@@ -148,20 +148,23 @@ impl Accumulator {
             self.active.insert((queue_index, partition));
         }
         let batch = queue.waiting.back_mut().ok_or(ClientError::Closed)?;
-        let (position, timestamp) = (batch.count, record.timestamp.unwrap_or(now.wall));
+        let position = batch.count;
+        let timestamp = record.timestamp.unwrap_or(now.wall);
         for record in records() {
             batch.builder().ok_or(ClientError::Closed)?.append(record.timestamp.unwrap_or(now.wall), &fields(record));
             batch.count += 1;
         }
         if is_atomic {
-            (batch.is_atomic, batch.has_condition) = (true, has_condition);
+            batch.is_atomic = true;
+            batch.has_condition = has_condition;
             batch.seal(config.codec);
         }
         batch.charge += size;
         self.used += size;
         topic.sticky.used(size);
         let full = batch.bytes() >= batch_bytes;
-        let (batch, waiting) = (batch.id, queue.waiting.len());
+        let batch = batch.id;
+        let waiting = queue.waiting.len();
         // Behind further batches, the partition is due already.
         let wake = (waiting == 1 && (full || is_atomic)) || (waiting == 2 && first);
         if first || wake {
@@ -242,7 +245,8 @@ impl Accumulator {
 
     /// The queue at `queue_index`, which becomes dirty.
     pub(super) fn queue(&mut self, queue_index: QueueIndex) -> Option<&mut PartitionQueue> {
-        let (topic, at) = (self.topics.get_mut(queue_index.0)?, usize::try_from(queue_index.1).ok()?);
+        let topic = self.topics.get_mut(queue_index.0)?;
+        let at = usize::try_from(queue_index.1).ok()?;
         if !std::mem::replace(&mut topic.filed.get_mut(at)?.is_dirty, true) {
             self.dirty.push_back(queue_index);
         }
@@ -280,7 +284,8 @@ impl Accumulator {
         if taken {
             topic.taken = topic.taken.max(bytes);
         } else if topic.refused == 0 || bytes < topic.refused {
-            (topic.refused, topic.taken) = (bytes, topic.taken.min(bytes / 2));
+            topic.refused = bytes;
+            topic.taken = topic.taken.min(bytes / 2);
         }
     }
 }

@@ -126,7 +126,8 @@ impl ProducerCore {
         let Some(topic) = self.cluster.metadata.topics.get(&record.topic).filter(is_usable) else {
             return self.check_waiting(&record.topic).map(|()| None);
         };
-        let (was_short, random) = (self.is_short_of_memory(), &mut self.cluster.random);
+        let was_short = self.is_short_of_memory();
+        let random = &mut self.cluster.random;
         let mut appended = self.accumulator.append(now, &self.config, random, record, rest, topic)?;
         // A timer that expires within the linger time finds the new batch soon enough.
         let next = self.schedule.deadline();

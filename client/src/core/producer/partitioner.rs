@@ -38,7 +38,8 @@ impl Sticky {
         let [first, ..] = drawn;
         let led =
             shortest.map(|(at, _)| at).or_else(|| (first..count).chain(0..first).find(|at| queue_of(*at).is_some()));
-        (self.current, self.bytes) = (Some((led.unwrap_or(first), led.is_some())), 0);
+        self.current = Some((led.unwrap_or(first), led.is_some()));
+        self.bytes = 0;
         led.unwrap_or(first)
     }
 

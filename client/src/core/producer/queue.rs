@@ -123,7 +123,8 @@ impl Batch {
     pub(super) fn part(&self, from: i32, records: &[Record], charge: usize) -> Self {
         let mut builder = BatchBuilder::with_capacity(0);
         for record in records {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            let key = record.key.as_deref();
+            let value = record.value.as_deref();
             builder.append(record.timestamp, &RecordFields { key, value, headers: &record.headers });
         }
         Self {
@@ -265,7 +266,8 @@ impl PartitionQueue {
 
     /// Records that the batch is in flight in `request`.
     pub(super) fn sent(&mut self, mut batch: Batch, request: RequestId, leader_epoch: LeaderEpoch) {
-        (batch.attempts, self.last_charge) = (batch.attempts.saturating_add(1), batch.charge);
+        batch.attempts = batch.attempts.saturating_add(1);
+        self.last_charge = batch.charge;
         self.in_flight.push_back(InFlight { batch: Some(batch), request, leader_epoch });
     }
 

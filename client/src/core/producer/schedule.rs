@@ -98,7 +98,8 @@ impl ProducerCore {
         let timer = [expiry, linger, Some(queue.retry_at)].into_iter().flatten().filter(|at| *at > now).min();
         let mut ready = None;
         if may_write && queue.may_send(now, self.identities.enabled()) {
-            let (topic, metadata) = (self.accumulator.name(queue_index)?, &mut self.cluster.metadata);
+            let topic = self.accumulator.name(queue_index)?;
+            let metadata = &mut self.cluster.metadata;
             ready = metadata.leader(topic, queue_index.1).map(|(leader, _)| (leader, is_due));
             if ready.is_none() {
                 metadata.want(now, topic);

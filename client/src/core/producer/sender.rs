@@ -84,9 +84,11 @@ impl ProducerCore {
 
     /// Takes one batch of each partition, as many as fit into a request.
     fn load(&mut self, now: Instant, queue_indexes: &[QueueIndex]) -> Vec<OutgoingBatch> {
-        let (mut loaded, mut bytes_used) = (Vec::with_capacity(queue_indexes.len()), 512);
+        let mut loaded = Vec::with_capacity(queue_indexes.len());
+        let mut bytes_used = 512;
         let identity = self.identities.stamp().flatten();
-        let (codec, limit) = (self.config.codec, self.config.max_request_size.min(REQUEST_BYTES));
+        let codec = self.config.codec;
+        let limit = self.config.max_request_size.min(REQUEST_BYTES);
         for queue_index in queue_indexes {
             let Some(queue) = self.accumulator.queue(*queue_index) else { continue };
             // A failure since the review may have ended the transaction.
@@ -126,7 +128,8 @@ impl ProducerCore {
             topics.entry(item.queue_index.0).or_default().push(data);
         }
         let topic = |(topic, data): (usize, Vec<PartitionProduceData>)| {
-            let (name, id) = (self.accumulator.topic((topic, 0)), self.accumulator.topic_id((topic, 0)));
+            let name = self.accumulator.topic((topic, 0));
+            let id = self.accumulator.topic_id((topic, 0));
             TopicProduceData::default().with_name(TopicName(text(&name))).with_topic_id(id).with_partition_data(data)
         };
         let timeout = self.config.client.request_timeout;

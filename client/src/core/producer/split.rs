@@ -59,7 +59,8 @@ impl ProducerCore {
             row.record_errors.iter().filter_map(|error| usize::try_from(error.batch_index).ok()).collect();
         self.splits.entry(batch.id).or_insert_with(|| Split { left: batch.count, parts: Vec::new() });
         let ranges = split_ranges(&sizes, &named);
-        let (mut charge, each) = (batch.charge, batch.charge / ranges.len().max(1));
+        let mut charge = batch.charge;
+        let each = batch.charge / ranges.len().max(1);
         for range in ranges {
             // The batch's buffer memory is divided evenly among the parts. The last part also gets the remainder.
             let share = if range.end == records.len() { charge } else { each };
@@ -151,7 +152,8 @@ fn split_ranges(sizes: &[usize], named: &[usize]) -> Vec<Range<usize>> {
 }
 
 fn size(record: &Record) -> usize {
-    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let key = record.key.as_deref();
+    let value = record.value.as_deref();
     BatchBuilder::upper_bound(&RecordFields { key, value, headers: &record.headers })
 }
 

@@ -130,7 +130,8 @@ fn records_linger_and_share_a_batch() {
 fn a_full_batch_is_sent_at_once_and_partitions_share_requests() {
     let mut net = Net::new(&[("t", &[(1, 1), (1, 1)])]);
     let mut config = config();
-    (config.batch_size, config.linger) = (300, Duration::from_secs(9));
+    config.batch_size = 300;
+    config.linger = Duration::from_secs(9);
     let mut core = start(config, &mut net);
     send(&mut core, &net, 0, "first");
     net.run(&mut core);
@@ -399,7 +400,9 @@ fn a_refused_record_is_not_sent_again() {
 fn a_full_buffer_refuses_records_until_memory_is_free() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = config();
-    (config.buffer_memory, config.max_request_size, config.batch_size) = (4096, 4096, 1024);
+    config.buffer_memory = 4096;
+    config.max_request_size = 4096;
+    config.batch_size = 1024;
     let mut core = start(config, &mut net);
     let record = ProducerRecord::to("t").value(vec![0; 900]);
     let mut accepted = 0;
@@ -424,7 +427,8 @@ fn a_full_buffer_refuses_records_until_memory_is_free() {
 fn without_acks_a_written_request_is_a_success() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = config();
-    (config.acks, config.idempotence) = (Acks::None, false);
+    config.acks = Acks::None;
+    config.idempotence = false;
     let mut core = start(config, &mut net);
     send(&mut core, &net, 0, "a");
     net.pass(&mut core, 5 * MILLI);
@@ -437,7 +441,9 @@ fn without_acks_a_written_request_is_a_success() {
 fn without_acks_unwritten_requests_are_sent_again() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = config();
-    (config.acks, config.idempotence, config.linger) = (Acks::None, false, Duration::ZERO);
+    config.acks = Acks::None;
+    config.idempotence = false;
+    config.linger = Duration::ZERO;
     let mut core = start(config, &mut net);
     send(&mut core, &net, 0, "connects");
     net.run(&mut core);

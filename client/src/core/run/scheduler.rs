@@ -233,7 +233,9 @@ impl<T: Item> Scheduler<T> {
         if window.running > 0 {
             self.running -= window.running;
             self.cancelled.push(id);
-            let (topic, partition, offset) = (&*first.topic, first.partition, first.offset);
+            let topic = &*first.topic;
+            let partition = first.partition;
+            let offset = first.offset;
             tracing::warn!(
                 topic,
                 partition,

@@ -11,7 +11,8 @@ use crate::config::{Order, RunConfig};
 const RECORDS: i64 = 60;
 
 fn record(partition: u64, offset: i64) -> ConsumerRecord {
-    let (topic, partition) = ("t".into(), partition as i32);
+    let topic = "t".into();
+    let partition = partition as i32;
     let key = (offset % 7 > 0).then(|| (offset * offset % 5).to_string().into());
     ConsumerRecord { topic, partition, offset, leader_epoch: 0, timestamp: 0, key, value: None, headers: Vec::new() }
 }
@@ -25,16 +26,21 @@ fn filled(config: RunConfig, offsets: &[i64]) -> Scheduler<ConsumerRecord> {
 /// Three partitions, which are revoked, lost and paused while handlers succeed, fail and linger.
 fn walk(seed: u64) {
     let mut random = Random::new(seed);
-    let (order, concurrency) = ([Order::Partition, Order::Key, Order::Any][random.below(3)], 1 + random.below(6));
+    let order = [Order::Partition, Order::Key, Order::Any][random.below(3)];
+    let concurrency = 1 + random.below(6);
     let mut scheduler = filled(RunConfig::default().order(order).concurrency(concurrency).attempts(u32::MAX), &[]);
     scheduler.is_shared = true;
-    let (mut now, mut positions, mut done) = (Instant::ZERO, [0; 3], BTreeSet::new());
+    let mut now = Instant::ZERO;
+    let mut positions = [0; 3];
+    let mut done = BTreeSet::new();
     let mut running: Vec<(Task, i64)> = Vec::new();
     for step in 0..20_000 {
         now = now.after(random.delay_below(Duration::from_millis(500)));
         scheduler.advance(now);
-        let (id, is_rough) = (random.below(3) as u64, step < 300);
-        let (position, mut lost) = (&mut positions[id as usize], None);
+        let id = random.below(3) as u64;
+        let is_rough = step < 300;
+        let position = &mut positions[id as usize];
+        let mut lost = None;
         match random.below(30) {
             0 if is_rough => scheduler.close(id),
             1 if is_rough => lost = Some(id),

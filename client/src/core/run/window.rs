@@ -91,7 +91,8 @@ impl<T: Item> Window<T> {
             Some(previous) => previous.successor = Some(number),
             None => self.ready.push(Reverse(number)),
         }
-        let (record, size) = (item.record(), |field: Option<&Bytes>| field.map_or(0, Bytes::len));
+        let record = item.record();
+        let size = |field: Option<&Bytes>| field.map_or(0, Bytes::len);
         let headers: usize =
             record.headers.iter().map(|it| size_of::<Header>() + it.key.len() + size(it.value.as_ref())).sum();
         let bytes = size_of::<Entry<T>>() + size(record.key.as_ref()) + size(record.value.as_ref()) + headers;

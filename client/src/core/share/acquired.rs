@@ -26,7 +26,8 @@ pub(super) struct Acquired {
 
 impl Acquired {
     pub(super) fn read(partition: &TopicPartition, row: PartitionData, config: &ShareConfig) -> Self {
-        let (mut found, mut ranges) = (Self::default(), row.acquired_records);
+        let mut found = Self::default();
+        let mut ranges = row.acquired_records;
         ranges.sort_by_key(|range| range.first_offset);
         let is_valid = |range: &AcquiredRecords| (0..=range.last_offset).contains(&range.first_offset);
         let Some(end) = ranges.last().map(|range| range.last_offset) else { return found };
@@ -64,7 +65,8 @@ impl Acquired {
             // A slice would keep the whole response or decompressed batch in memory for as long as one job runs.
             let fields = headers.iter_mut().map(|header| &mut header.value).chain([&mut key, &mut value]);
             fields.flatten().for_each(|field| *field = Bytes::copy_from_slice(field));
-            let (topic, partition) = (Arc::clone(&partition.topic), partition.partition);
+            let topic = Arc::clone(&partition.topic);
+            let partition = partition.partition;
             let record = ConsumerRecord { topic, partition, offset, leader_epoch, timestamp, key, value, headers };
             self.records.push((record, range.delivery_count));
         }

@@ -55,8 +55,10 @@ impl ShareCore {
                 && *broker != job.origin.broker
                 && let Some(session) = sessions.get_mut(broker)
             {
-                (job.origin.broker, job.origin.session) = (*broker, session.number);
-                (session.lock, session.renew_at) = (job.origin.lock, now);
+                job.origin.broker = *broker;
+                job.origin.session = session.number;
+                session.lock = job.origin.lock;
+                session.renew_at = now;
             }
         }
     }
@@ -66,7 +68,8 @@ impl ShareCore {
         for job in self.jobs.values_mut().filter(|job| job.offset == record.offset) {
             if job.partition.partition == record.partition && job.partition.topic == record.topic {
                 // No session has this number.
-                (job.expires, job.origin.session) = (Instant::ZERO, 0);
+                job.expires = Instant::ZERO;
+                job.origin.session = 0;
             }
         }
     }
@@ -96,7 +99,8 @@ impl ShareCore {
 
     /// Stops handing out jobs, and releases the records that the application has not got.
     pub(crate) fn stop_reading(&mut self) {
-        (self.is_stopping, self.is_hungry) = (true, false);
+        self.is_stopping = true;
+        self.is_hungry = false;
         for buffered in std::mem::take(&mut self.buffered) {
             let session = self.sessions.get_mut(&buffered.origin.broker);
             if let Some(session) = session.filter(|session| session.number == buffered.origin.session) {

@@ -199,7 +199,8 @@ impl ShareCore {
 
     /// Notes a poll without records, and returns the next error.
     pub(super) fn go_hungry(&mut self) -> Result<()> {
-        (self.is_hungry, self.empty_polls) = (!self.is_stopping, self.empty_polls + 1);
+        self.is_hungry = !self.is_stopping;
+        self.empty_polls = self.empty_polls + 1;
         self.errors.pop_front().map_or(Ok(()), Err)
     }
 
@@ -242,7 +243,9 @@ impl ShareCore {
         self.is_stopping = false;
         self.buffered.clear();
         self.member.unsubscribe(now.instant);
-        (self.is_leaving, self.is_hungry, self.changed) = (true, false, true);
+        self.is_leaving = true;
+        self.is_hungry = false;
+        self.changed = true;
         self.outcomes.commit()
     }
 
@@ -271,7 +274,8 @@ impl ShareCore {
     pub(super) fn queue(&mut self, decided: impl IntoIterator<Item = (DeliveredRecord, Acknowledgement)>) {
         let mut orphans = Vec::new();
         for (handed, decision) in decided {
-            let (origin, ack) = (handed.origin, handed.ack(decision, Some(self.outcomes.expect())));
+            let origin = handed.origin;
+            let ack = handed.ack(decision, Some(self.outcomes.expect()));
             match self.sessions.get_mut(&origin.broker).filter(|session| session.number == origin.session) {
                 Some(session) => session.queued.push(ack),
                 None => orphans.push(ack),

@@ -82,13 +82,16 @@ impl Member {
     }
 
     pub(super) fn subscribe(&mut self, now: Instant, topics: BTreeSet<Arc<str>>) {
-        (self.topics, self.needs_full_heartbeat, self.next.until) = (topics, true, now);
+        self.topics = topics;
+        self.needs_full_heartbeat = true;
+        self.next.until = now;
         self.version += 1;
     }
 
     pub(super) fn unsubscribe(&mut self, now: Instant) {
         self.topics.clear();
-        (self.polls_until, self.buffers_until) = (now, now);
+        self.polls_until = now;
+        self.buffers_until = now;
     }
 
     pub(super) const fn is_out(&self) -> bool {
@@ -103,7 +106,9 @@ impl Member {
     fn begin(&mut self, epoch: Option<i32>) {
         self.assignment.clear();
         self.version += 1;
-        (self.epoch, self.in_flight, self.needs_full_heartbeat) = (epoch, None, true);
+        self.epoch = epoch;
+        self.in_flight = None;
+        self.needs_full_heartbeat = true;
         self.gives_up_at = Instant::NEVER;
     }
 }
@@ -130,12 +135,14 @@ impl ShareCore {
 
     /// Sends the heartbeat that is due, if any.
     pub(super) fn send_heartbeat(&mut self, now: Instant) {
-        let (member, timeout) = (&mut self.member, self.config.client.request_timeout);
+        let member = &mut self.member;
+        let timeout = self.config.client.request_timeout;
         match (member.epoch, now < member.polls_until) {
             _ if self.cluster.is_stopped() || member.gives_up_at <= now => member.begin(None),
             (Some(JOIN_EPOCH..), false) => {
                 member.begin(Some(LEAVE_EPOCH));
-                (member.next, member.gives_up_at) = (Pause::default(), now.after(timeout));
+                member.next = Pause::default();
+                member.gives_up_at = now.after(timeout);
             }
             _ => {}
         }
@@ -182,7 +189,8 @@ impl ShareCore {
         let limit = response.unknown_tagged_fields.get(&LOCK_LIMIT_TAG).and_then(|field| field.first_chunk::<8>());
         member.lock_limit = limit.map(|millis| Duration::from_millis(u64::from_be_bytes(*millis)));
         let interval = u64::try_from(response.heartbeat_interval_ms).ok().filter(|millis| *millis > 0);
-        (member.epoch, member.next) = (Some(response.member_epoch), Pause::default());
+        member.epoch = Some(response.member_epoch);
+        member.next = Pause::default();
         // The subscription may have changed while this heartbeat was in flight.
         if !member.needs_full_heartbeat {
             member.next.until = now.after(interval.map_or(INTERVAL, Duration::from_millis));

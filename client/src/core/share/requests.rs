@@ -136,7 +136,8 @@ impl ShareCore {
         if self.config.strict_limit {
             request.unknown_tagged_fields.insert(STRICT_LIMIT, Bytes::new());
         }
-        (session.partitions, session.fetched_for) = (wanted, self.empty_polls);
+        session.partitions = wanted;
+        session.fetched_for = self.empty_polls;
         RequestKind::ShareFetch(request)
     }
 
@@ -164,7 +165,8 @@ fn runs(acks: &mut [AckRange]) -> BTreeMap<Key, Runs> {
     acks.sort_by_key(|ack| (ack.key(), *ack.offsets.start()));
     let mut all: BTreeMap<Key, Runs> = BTreeMap::new();
     for ack in &*acks {
-        let (runs, first) = (all.entry(ack.key()).or_default(), *ack.offsets.start());
+        let runs = all.entry(ack.key()).or_default();
+        let first = *ack.offsets.start();
         let joined = runs.pop_if(|(_, last, kind)| *kind == ack.wire() && last.checked_add(1) == Some(first));
         runs.push((joined.map_or(first, |(first, ..)| first), *ack.offsets.end(), ack.wire()));
     }

@@ -83,13 +83,15 @@ impl ShareCore {
 
     fn acknowledged(&mut self, session: &Session, response: &ShareAcknowledgeResponse) -> Result<Confirmed> {
         check(ACKNOWLEDGE, response.error_code, response.error_message.as_ref())?;
-        let (metadata, mut confirmed) = (&mut self.cluster.metadata, Confirmed::new());
+        let metadata = &mut self.cluster.metadata;
+        let mut confirmed = Confirmed::new();
         for node in &response.node_endpoints {
             metadata.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
         }
         for topic in &response.responses {
             for row in &topic.partitions {
-                let (key, hint) = ((topic.topic_id, row.partition_index), &row.current_leader);
+                let key = (topic.topic_id, row.partition_index);
+                let hint = &row.current_leader;
                 if let Some(partition) = session.partitions.get(&key).filter(|_| row.error_code != 0) {
                     metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
                 } else if row.error_code == ErrorCode::NotLeaderOrFollower.code() && session.partitions.is_empty() {
@@ -112,7 +114,8 @@ impl ShareCore {
         for node in &response.node_endpoints {
             self.cluster.metadata.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
         }
-        let (mut confirmed, buffered) = (Confirmed::new(), self.buffered.len());
+        let mut confirmed = Confirmed::new();
+        let buffered = self.buffered.len();
         session.lock = Duration::from_millis(response.acquisition_lock_timeout_ms.try_into().unwrap_or(0));
         for topic in response.responses {
             let origin = Origin { broker, session: session.number, lock: session.lock, topic_id: topic.topic_id };

@@ -128,7 +128,8 @@ pub(super) struct Pause {
 impl Pause {
     /// Counts a failure, and sets the time of the next attempt.
     pub(super) fn extend(&mut self, now: Instant, cluster: &mut Cluster) {
-        let (first, longest) = (cluster.config.retry_backoff, cluster.config.retry_backoff_max);
+        let first = cluster.config.retry_backoff;
+        let longest = cluster.config.retry_backoff_max;
         let pause = cluster.random.backoff(first, longest, self.failures);
         // A request can fail within the step that sends it. Without any pause, that step would never end.
         self.until = now.after(pause.max(Duration::from_micros(1)));

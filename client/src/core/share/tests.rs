@@ -32,7 +32,8 @@ impl Stage {
     /// Returns a consumer that has joined, and has sent its first fetch.
     fn joined(mode: AcknowledgementMode) -> Self {
         let mut config = ShareConfig::new("x:7001", "g");
-        (config.acknowledgement_mode, config.max_poll_interval) = (mode, 10 * SECOND);
+        config.acknowledgement_mode = mode;
+        config.max_poll_interval = 10 * SECOND;
         let core = ShareCore::new(config, Random::new(1)).expect("valid");
         let mut stage = Self { core, net: Net::new(&[("t", &[(2, 1)])]) };
         stage.core.subscribe(stage.net.now, &["t"]).expect("subscribed");
@@ -234,7 +235,8 @@ fn the_running_job_of_a_queue_moves_to_the_new_leader() {
 fn a_corrupt_batch_is_reported_and_released_and_the_others_are_delivered() {
     let mut flipped = batch(1, &["b", "c"]);
     *flipped.last_mut().expect("bytes") ^= 1;
-    let (first, last) = (batch(0, &["a"]), batch(3, &["d"]));
+    let first = batch(0, &["a"]);
+    let last = batch(3, &["d"]);
     let cut = batch(1, &["b", "c"])[..65].to_vec();
     let cases = [
         (vec![first.clone(), flipped, last.clone()], vec![(0, 1), (3, 1)], (1, 2, 2)),
@@ -339,8 +341,10 @@ fn a_lost_lock_is_left_to_the_commit_and_only_a_refusal_ends_the_jobs() {
 #[test]
 fn a_failed_job_leaves_its_handler_to_the_next_one() {
     for attempts in [1, 2] {
-        let (mut stage, config) = (Stage::joined(Explicit), RunConfig::default().concurrency(1).attempts(attempts));
-        let (mut scheduler, now) = (Scheduler::new(config, Random::new(1)), stage.net.now);
+        let mut stage = Stage::joined(Explicit);
+        let config = RunConfig::default().concurrency(1).attempts(attempts);
+        let mut scheduler = Scheduler::new(config, Random::new(1));
+        let now = stage.net.now;
         stage.core.begin_lending(&config);
         stage.fetched(three());
         for offset in 0..3 {

@@ -126,8 +126,8 @@ impl Catalog {
     /// Reads the points that others have published, changed or deleted.
     pub(super) async fn refresh(&mut self, host: &dyn Host) -> Result<()> {
         let image = host.directory().image();
-        let (me, mut listed) =
-            (cluster_folder(image.cluster_id()), list_surely(host, &BackupFolder::Points.folder(&image)).await?);
+        let me = cluster_folder(image.cluster_id());
+        let mut listed = list_surely(host, &BackupFolder::Points.folder(&image)).await?;
         listed.retain(|path, _| path.ends_with(&owner(&image)));
         update(host, &mut self.own, listed).await?;
         let restores = list_surely(host, RESTORES).await?.into_keys().filter_map(|path| Restore::of(&path));
@@ -223,7 +223,8 @@ impl Catalog {
     /// Deletes the expired points. A clock in doubt only thins them (rule V10).
     pub(super) async fn prune(&mut self, host: &dyn Host) -> Result<()> {
         let clock = host.directory().clock();
-        let (is_held, (now, doubt)) = (clock.last_hold().is_some(), clock.read(host.now()));
+        let is_held = clock.last_hold().is_some();
+        let (now, doubt) = clock.read(host.now());
         let certain = if is_held { 0 } else { now.wall - doubt };
         // With a short retention, an ordered point could come and go between two requests of its command.
         let is_awaited = host.now().instant < host.directory().store().points().orders.awaited_until;
@@ -259,7 +260,8 @@ impl Catalog {
     }
 
     async fn release(&self, host: &dyn Host, stays: impl Fn(&str) -> bool) -> Result<()> {
-        let (image, mut released) = (host.directory().image(), BTreeSet::new());
+        let image = host.directory().image();
+        let mut released = BTreeSet::new();
         for folder in image.tiering().purges.keys().filter(|folder| !stays(folder)) {
             let mut is_claimed = false;
             if let Some(generation) = self.lost_in {
@@ -295,7 +297,8 @@ impl Catalog {
     /// Removes each topic with this name from all points. Returns the number of those that had one.
     pub(super) async fn erase(&mut self, host: &dyn Host, name: &str) -> Result<usize> {
         self.refresh(host).await?;
-        let (image, mut count) = (host.directory().image(), 0);
+        let image = host.directory().image();
+        let mut count = 0;
         for (path, summary) in self.own.iter_mut().chain(&mut self.inherited) {
             let Some(mut point) = backup_folder::read(host, path).await? else { continue };
             let Some(topic) = point.remove(name) else { continue };
@@ -312,7 +315,8 @@ impl Catalog {
             let bytes = bytes.map_err(|error| Error::Interrupted(error.to_string()))?;
             let size = bytes.len() as u64;
             host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
-            (*summary, count) = (Summary::of(path, size, point), count + 1);
+            *summary = Summary::of(path, size, point);
+            count = count + 1;
         }
         self.hastened = image.tiering().purges.keys().cloned().collect();
         self.release_purges(host).await.map(|()| count)
@@ -397,7 +401,8 @@ mod tests {
                 7 | 401 => "-manual",
                 _ => "",
             };
-            let (path, taken_at) = (format!("c/points/1-{number:03}{label}-0.json"), number * HOUR / 12);
+            let path = format!("c/points/1-{number:03}{label}-0.json");
+            let taken_at = number * HOUR / 12;
             let ends = (number <= 403).then(|| ("deleted".to_owned(), BTreeMap::new())).into_iter().collect();
             catalog.add(path, 0, Backup { taken_at, ends, ..Backup::default() });
             for path in catalog.expired(taken_at, 24 * HOUR) {

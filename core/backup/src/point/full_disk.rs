@@ -38,8 +38,8 @@ pub(super) async fn make_room(host: &dyn Host, catalog: &mut Catalog) -> Result<
     let starts = shortened.iter().map(|(part, extent)| ((part.folder(), part.number), extent.start));
     catalog.give_up(host, &starts.collect()).await?;
     let release = |(part, extent): &(Part, Extent)| {
-        let (published, floor) =
-            (catalog.manifests(part.folder(), part.number).0, Some(Name { epoch: LeaderEpoch::MAX, counter: 0 }));
+        let published = catalog.manifests(part.folder(), part.number).0;
+        let floor = Some(Name { epoch: LeaderEpoch::MAX, counter: 0 });
         let extent = Extent { end: extent.start, stable: Offset::MAX, last_epoch: None, ..*extent };
         let want = ManifestRequest { extent, needed: Offset::MAX, published, taker: extent.broker, floor, check: 0 };
         (part.id(), PointCall::Anchor(Box::new(want)))

@@ -62,7 +62,8 @@ pub(super) async fn call_all(
         RoutedAnswer::Failed(code) => Err(code),
         RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownServerError),
     };
-    let (mut calls, mut answers) = (calls.peekable(), Vec::new());
+    let mut calls = calls.peekable();
+    let mut answers = Vec::new();
     while calls.peek().is_some() {
         answers.extend(join_all(calls.by_ref().take(MAX_IN_FLIGHT).map(&call)).await);
     }

@@ -63,8 +63,10 @@ pub(super) async fn measure(host: &dyn Host, survey: &mut Survey, pause: Duratio
         let before = drain(host, survey, &coordinators, pause).await?;
         Ok::<_, Error>((read(host, survey, &image, &before).await?, before))
     };
-    let (measured, after) = (measured.await, ask_to_pause(host, &coordinators, Duration::ZERO).await);
-    let ((measured, before), after) = (measured?, after?);
+    let measured = measured.await;
+    let after = ask_to_pause(host, &coordinators, Duration::ZERO).await;
+    let (measured, before) = measured?;
+    let after = after?;
     check_restore(&image, &measured.image)?;
     // A deposed coordinator would have paused while its successor wrote markers.
     let leaders = leaders::measure(host, &coordinators).await?;

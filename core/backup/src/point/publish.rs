@@ -69,7 +69,8 @@ impl PointWriter {
     ) -> Result<std::sync::Arc<Image>> {
         let order = host.directory().store().points();
         self.refresh(host).await?;
-        let (began, pause) = (host.now(), self.pause.clamp(PAUSES[0], PAUSES[1]));
+        let began = host.now();
+        let pause = self.pause.clamp(PAUSES[0], PAUSES[1]);
         let measured = measure(host, &mut self.survey, pause).await;
         let taken = host.now().instant.since(began.instant);
         self.pause = if measured.is_ok() {
@@ -97,7 +98,8 @@ impl PointWriter {
         left_out.extend(self.survey.sick.values().map(|(_, part, cause)| part.left_out(cause.clone())));
         left_out.extend(self.emptied(&measured).into_iter().filter(|_| has_undo(host)));
         let ClusterSnapshot { image, groups, .. } = measured;
-        let (is_pinned, unheld) = (has_undo(host), self.survey.unheld.iter().cloned().collect());
+        let is_pinned = has_undo(host);
+        let unheld = self.survey.unheld.iter().cloned().collect();
         let point =
             Backup { taken_at: began.wall, ends, is_pinned, left_out, unsaved, unheld, ..Backup::of(&image, groups) };
         let name = order.orders.name.as_deref().filter(|name| !self.catalog.has_name(name));
@@ -176,13 +178,18 @@ impl PointWriter {
             measured.image.local().broker.ok_or_else(|| Error::Interrupted("this broker has no id yet".into()))?;
         let wants = measured.logs.iter().map(|(part, extent)| (part, self.want(taker, part, *extent)));
         let mut open: Vec<_> = wants.filter(|(_, want)| want.extent.end > 0).collect();
-        let (began, mut ends, mut deleted) = (host.now().instant, PointPartitions::new(), None);
+        let began = host.now().instant;
+        let mut ends = PointPartitions::new();
+        let mut deleted = None;
         let before = std::mem::take(&mut self.starts);
         self.starts = open.iter().map(|(part, _)| (part.id(), before.get(&part.id()).copied().unwrap_or(0))).collect();
-        let (mut left_out, mut failing) = (Vec::new(), BTreeMap::<TopicPartition, Instant>::new());
+        let mut left_out = Vec::new();
+        let mut failing = BTreeMap::<TopicPartition, Instant>::new();
         while !open.is_empty() {
             let calls = open.iter().map(|(part, want)| (part.id(), PointCall::Anchor(Box::new(want.clone()))));
-            let (answers, image, mut cause) = (call_all(host, calls).await, host.directory().image(), None);
+            let answers = call_all(host, calls).await;
+            let image = host.directory().image();
+            let mut cause = None;
             for ((part, want), answer) in std::mem::take(&mut open).into_iter().zip(answers) {
                 let now = image.topic_by_id(part.topic.id).and_then(|topic| topic.tiering.folder.as_ref());
                 let waits = match answer {

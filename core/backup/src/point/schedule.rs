@@ -87,7 +87,8 @@ async fn try_add_folders(host: &dyn Host) -> Result<bool> {
 /// Enters `remote.backup.all.enable` into the metadata, and gives the existing topics their folders (rule B27).
 pub(super) async fn follow_setting(host: &dyn Host) -> Result<()> {
     let image = host.directory().image();
-    let (tiering, is_on) = (image.tiering(), image.layers().get(REMOTE_BACKUP_ALL_ENABLE));
+    let tiering = image.tiering();
+    let is_on = image.layers().get(REMOTE_BACKUP_ALL_ENABLE);
     let has_due_folders = || image.unsorted_topics().any(|topic| tiering.is_folder_due(topic));
     // Until a restored partition has a leader, only its folder has its records.
     let is_seeded = |topic: &Topic| {
@@ -116,7 +117,8 @@ fn has_lasting_folder(image: &Image) -> bool {
 
 /// Does the work between two points. `followed` is the last metadata epoch that has needed none.
 async fn tend(host: &dyn Host, taker: &mut PointWriter, followed: &mut Option<u64>) {
-    let (image, health) = (host.directory().image(), host.directory().store());
+    let image = host.directory().image();
+    let health = host.directory().store();
     if *followed != Some(image.epoch()) && host.is_executor() && follow_setting(host).await.is_ok() {
         *followed = Some(image.epoch()).filter(|_| !has_stranded(&image));
         if !image.membership().supports(Feature::RestorePoints) {
@@ -157,9 +159,13 @@ impl Schedule {
 }
 
 pub(crate) async fn run(host: &dyn Host) {
-    let (directory, mut taker) = (host.directory(), PointWriter::default());
-    let (health, interval) = (directory.store(), interval(&directory.image()));
-    let (mut schedule, mut retry_at, mut quiet_until) = (None::<Schedule>, Instant::ZERO, Instant::ZERO);
+    let directory = host.directory();
+    let mut taker = PointWriter::default();
+    let health = directory.store();
+    let interval = interval(&directory.image());
+    let mut schedule = None::<Schedule>;
+    let mut retry_at = Instant::ZERO;
+    let mut quiet_until = Instant::ZERO;
     let is_scheduled = || {
         let image = directory.image();
         image.uses_store_here() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
@@ -168,7 +174,8 @@ pub(crate) async fn run(host: &dyn Host) {
     loop {
         host.sleep(POLL_INTERVAL.min(interval)).await;
         tend(host, &mut taker, &mut followed).await;
-        let (now, is_scheduled_now) = (host.now(), is_scheduled());
+        let now = host.now();
+        let is_scheduled_now = is_scheduled();
         schedule = schedule.filter(|_| is_scheduled_now);
         health.note_points(|status| status.follow_schedule(is_scheduled_now, now.instant));
         let is_wanted = health.points().wanted.is_some();

@@ -53,7 +53,9 @@ pub(super) struct Survey {
 impl Survey {
     /// Asks all `parts`, so that no client waits for an attempt that cannot succeed.
     pub(super) async fn take(&mut self, host: &dyn Host, parts: Vec<Part>) -> Result<()> {
-        let (began, sick, ends) = (host.now().instant, std::mem::take(&mut self.sick), std::mem::take(&mut self.ends));
+        let began = host.now().instant;
+        let sick = std::mem::take(&mut self.sick);
+        let ends = std::mem::take(&mut self.ends);
         for (part, found) in leaders::survey(host, parts).await {
             let id = part.id();
             match found {
@@ -94,7 +96,8 @@ impl Survey {
         parts.reverse();
         let answers = call_all(host, parts.iter().map(|part| (part.id(), PointCall::Cut(stamp)))).await;
         held?;
-        let (mut logs, mut overtaken) = (Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut overtaken = Vec::new();
         for (part, answer) in parts.into_iter().zip(answers) {
             match answer.map_err(|code| part.interrupt(format_args!("its leader does not answer ({code})")))? {
                 PointAnswer::Measured(extent) => logs.push((part, extent)),
@@ -105,7 +108,8 @@ impl Survey {
             self.overtaken += 1;
             return Err(part.interrupt("it has taken writes while the point was measured"));
         }
-        (self.overtaken, self.unheld) = (0, overtaken.iter().map(|part| part.topic.name.to_string()).collect());
+        self.overtaken = 0;
+        self.unheld = overtaken.iter().map(|part| part.topic.name.to_string()).collect();
         logs.extend(overtaken.iter().cloned().zip(leaders::measure(host, &overtaken).await?));
         Ok(logs)
     }
@@ -115,8 +119,8 @@ impl Survey {
         let topics =
             || image.topics().filter(|one| one.tiering.folder.is_none() && !is_internal(&one.name) && !one.is_mirror());
         self.filled.retain(|id| image.topic_by_id(*id).is_some());
-        let (parts, mut unknown) =
-            (topics().filter(|one| !self.filled.contains(&one.id)).flat_map(Part::all_of).collect(), BTreeSet::new());
+        let parts = topics().filter(|one| !self.filled.contains(&one.id)).flat_map(Part::all_of).collect();
+        let mut unknown = BTreeSet::new();
         for (part, found) in leaders::survey(host, parts).await {
             match found {
                 Ok(extent) => self.filled.extend((extent.end > 0).then_some(part.topic.id)),

@@ -175,7 +175,8 @@ fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
 #[test]
 fn an_ordered_point_outlasts_its_retention_while_its_command_waits() {
     let world = World::awaiting_finalization();
-    let (mut schedule, interval) = (super::run(&world).boxed_local(), interval(&world.directory.image()));
+    let mut schedule = super::run(&world).boxed_local();
+    let interval = interval(&world.directory.image());
     let until = world.now().instant.after(6 * interval);
     world.directory.store().note_points(|status| status.orders.awaited_until = until);
     super::request(&world, world.now().wall, None).now_or_never().unwrap().unwrap();
@@ -217,13 +218,15 @@ fn a_restored_topic_shows_only_the_keys_that_were_set() {
     ] {
         let mut image = Image::clone(&World::awaiting_finalization().directory.image());
         let mut saved = Backup::of(&image, BTreeMap::new()).topics.remove(0);
-        (saved.name, saved.overrides, saved.retention) = ("r".to_owned(), pairs(before), pairs("retention.ms=-1"));
+        saved.name = "r".to_owned();
+        saved.overrides = pairs(before);
+        saved.retention = pairs("retention.ms=-1");
         derived::overrule(&mut saved.overrides, pairs(chosen));
         assert!(crate::restore::new_topic(&saved, &image).configs.iter().all(|(key, _)| key != derived::ENTRY));
 
         apply(&mut image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))])).unwrap();
-        let (topic, path) =
-            (crate::restore::new_topic(&saved, &image), "old/00000000-0000-0000-0000-000000000007-9/".to_owned());
+        let topic = crate::restore::new_topic(&saved, &image);
+        let path = "old/00000000-0000-0000-0000-000000000007-9/".to_owned();
         let command = Command::RestoreTopic(RestoreTopic { topic, path, generation: 1, validate_only: false });
         let entry = plan(&image, &mut TopicIds::new(2), command).entry.unwrap();
         apply(&mut image, &entry).unwrap();

@@ -127,7 +127,8 @@ impl Plan {
     }
 
     fn select_topics(&mut self) -> Result<()> {
-        let (all, choices) = (self.all_topics(), &self.choices);
+        let all = self.all_topics();
+        let choices = &self.choices;
         if let Some(name) = choices.topics.iter().find(|name| all.iter().all(|topic| topic.name != **name)) {
             return Err(Error::Missing(format!("the backup has no topic {name}")));
         }
@@ -296,7 +297,8 @@ impl Plan {
 
     fn try_point(&mut self, archive: Archive<'_>, path: &str, each: ParallelFor<'_>) -> Result<()> {
         let point = archive.decode(path.to_owned(), None, Backup::decode)?;
-        let (groups, is_pinned) = ((point.groups.clone(), point.taken_at), point.is_pinned);
+        let groups = (point.groups.clone(), point.taken_at);
+        let is_pinned = point.is_pinned;
         self.point = Some((path.to_owned(), point));
         self.select_topics()?;
         let verify = |plan: &mut Self, follows_deletions| {

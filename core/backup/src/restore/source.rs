@@ -37,7 +37,8 @@ impl Restore {
 
     pub(crate) fn of(path: &str) -> Option<Self> {
         let mut parts = path.strip_prefix(RESTORES)?.split('.');
-        let (generation, mut folder) = (parts.next()?.parse().ok()?, || Some(format!("{}/", parts.next()?)));
+        let generation = parts.next()?.parse().ok()?;
+        let mut folder = || Some(format!("{}/", parts.next()?));
         Some(Self { generation, into: folder()?, from: folder()?, is_copy: parts.next().is_some() })
     }
 }
@@ -109,13 +110,15 @@ impl Source {
         // An old point must not be taken because a listing lags or lies.
         let list =
             |folder: &str| archive.list_probed(folder, nonce).map(|all| all.into_iter().map(|object| object.path));
-        let (folder, witness) = (BackupFolder::Points.of(from), format!("{}witness", BackupFolder::Points.of(from)));
+        let folder = BackupFolder::Points.of(from);
+        let witness = format!("{}witness", BackupFolder::Points.of(from));
         let mut points: BTreeSet<_> = list(&folder)?.collect();
         if !points.contains(&witness) && !matches!(archive.get(&witness, None), Err(RestoreError::Missing(_))) {
             // This listing is whole, but it may lag behind the first.
             points.extend(archive.list_with(&folder, &witness)?.into_iter().map(|object| object.path));
         }
-        let (points, backups) = (newest_first(points.into_iter()), list(&BackupFolder::Backups.of(from))?);
+        let points = newest_first(points.into_iter());
+        let backups = list(&BackupFolder::Backups.of(from))?;
         let mut restores: Vec<_> = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
         let highest = restores.iter().map(|one| one.generation).max().unwrap_or(0);
         restores.retain(|one| !one.is_copy);
@@ -124,7 +127,8 @@ impl Source {
         // The records are newer than a chosen backup, and may carry the ids of later schemas.
         let newest = chosen.map(|_| first_readable(archive, [all, vec![path.clone()]].concat())).transpose()?;
         let schema_ids = newest.as_ref().map_or(&backup, |(_, newest, _)| newest).schema_ids.clone();
-        let (from, into) = (from.to_owned(), cluster_folder(into));
+        let from = from.to_owned();
+        let into = cluster_folder(into);
         Ok(Self { path, backup, unread, points, from, into, restores, highest, nonce, schema_ids })
     }
 

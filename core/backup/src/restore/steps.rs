@@ -138,7 +138,8 @@ pub struct StepResult {
 /// # Errors
 /// The store or the metadata log fails, or the step is refused.
 pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) -> Result<StepResult> {
-    let (image, mut result) = (|| host.directory().image(), StepResult::default());
+    let image = || host.directory().image();
+    let mut result = StepResult::default();
     let begin = |generation| {
         (vec![Command::ReportStore(StoreReport::Restored(generation))], format!("into generation {generation}"))
     };
@@ -231,7 +232,8 @@ async fn create(
     changed: &dyn Fn(String),
 ) -> Result<StepResult> {
     // A broker that has not heard of the topic yet would let the command claim it again, and so stop its leaders.
-    let (image, (claimed, copied_from)) = (host.latest_image().await?, origin);
+    let image = host.latest_image().await?;
+    let (claimed, copied_from) = origin;
     let is_own_point = copied_from.as_ref().is_some_and(|point| point.ends_with(&backup_folder::owner(&image)));
     if !is_own_point && saved.folder.as_ref().is_some_and(|path| path.starts_with(&cluster_folder(image.cluster_id())))
     {
@@ -257,7 +259,8 @@ async fn create(
         let folder = free.or_else(|| Some(copy?.folder.clone()));
         saved.folder = Some(folder.ok_or_else(|| refuse("its records are not copied. Use `millrace restore --from`"))?);
     }
-    let (topic, generation) = (new_topic(&saved, &image), generation_above(claimed));
+    let topic = new_topic(&saved, &image);
+    let generation = generation_above(claimed);
     // Only a user who may write to the store can take a folder over. It may belong to another cluster that runs.
     if let Some(folder) = saved.folder.as_ref().filter(|_| !validate_only) {
         let found =
@@ -279,7 +282,8 @@ async fn create(
 }
 
 pub(crate) fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
-    let (defaults, mut configs) = (retention(&image.defaults().topic, true), saved.overrides.clone());
+    let defaults = retention(&image.defaults().topic, true);
+    let mut configs = saved.overrides.clone();
     // A shorter default of this cluster would delete the restored records at once.
     for (key, value) in saved.retention.iter().filter(|(key, value)| defaults.get(*key) != Some(*value)) {
         derived::add(&mut configs, key, value);

@@ -72,8 +72,8 @@ impl Plan {
         self.source.register(archive, self.generation, self.choice())?;
         let origins = map(each, "claiming partitions", &self.partitions(), |&(topic, number)| {
             let Some(folder) = &topic.saved.folder else { return Ok(Origin::default()) };
-            let (partition_path, verified) =
-                (PartitionPath::new(folder, number), topic.origins.get(number.unsigned_abs() as usize));
+            let partition_path = PartitionPath::new(folder, number);
+            let verified = topic.origins.get(number.unsigned_abs() as usize);
             if topic.checked.exists {
                 return self.existing(archive, topic, &partition_path, number);
             }

@@ -75,7 +75,8 @@ impl Message {
     /// Decodes a message. Bytes after its last field are ignored, so that a later release can add fields.
     pub(super) fn decode(body: Bytes) -> Result<Self, FieldError> {
         let from = &mut Reader::<PeerFormat>::sharing(&body);
-        let (kind, token) = (from.get("the kind of a routed call")?, from.get("token")?);
+        let kind = from.get("the kind of a routed call")?;
+        let token = from.get("token")?;
         if kind == ANSWER {
             return Ok(Self::Answer {
                 token,
@@ -123,7 +124,8 @@ fn read_call(
         IMPORT => RoutedCall::Import { group: from.get("group id")?, body: from.get("offsets")? },
         LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: from.get("epoch")? },
         FENCE => {
-            let (epoch, flags): (u64, u8) = (from.get("epoch")?, from.get("flags")?);
+            let epoch: u64 = from.get("epoch")?;
+            let flags: u8 = from.get("flags")?;
             RoutedCall::Fence { coordinator: destination.partition, epoch, is_forced: flags & 1 != 0 }
         }
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
@@ -144,13 +146,15 @@ layout!(PeerFormat, Producer, |producer, out| out.put(&producer.id).put(&produce
 
 impl Field<PeerFormat> for Marker {
     fn put(&self, out: &mut Writer<'_, PeerFormat>) {
-        let (is_v2, commits) = (self.flow == TransactionFlow::V2, self.outcome == TransactionOutcome::Commit);
+        let is_v2 = self.flow == TransactionFlow::V2;
+        let commits = self.outcome == TransactionOutcome::Commit;
         out.put(&self.producer).put(&self.coordinator_epoch);
         out.flags([is_v2, commits, self.decided_at.is_some()]).all(&self.decided_at);
     }
 
     fn get(from: &mut Reader<'_, PeerFormat>, name: &'static str) -> Result<Self, FieldError> {
-        let (producer, coordinator_epoch) = (from.get("producer")?, from.get::<u32>(name)?.cast_signed());
+        let producer = from.get("producer")?;
+        let coordinator_epoch = from.get::<u32>(name)?.cast_signed();
         let [is_v2, commits, is_decided] = from.flags(name)?;
         let flow = if is_v2 { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let outcome = if commits { TransactionOutcome::Commit } else { TransactionOutcome::Abort };

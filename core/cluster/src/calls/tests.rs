@@ -34,13 +34,15 @@ fn topic(name: &str, id: TopicId) -> Change {
 }
 
 fn marker(topic: &str) -> RoutedCall {
-    let (outcome, flow) = (TransactionOutcome::Commit, TransactionFlow::V2);
+    let outcome = TransactionOutcome::Commit;
+    let flow = TransactionFlow::V2;
     let marker = Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 3, decided_at: Some(9) };
     RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker, after: None }
 }
 
 fn all_calls() -> [RoutedCall; 7] {
-    let (topic, flow) = (Arc::<str>::from("t"), TransactionFlow::V1);
+    let topic = Arc::<str>::from("t");
+    let flow = TransactionFlow::V1;
     [
         marker("t"),
         RoutedCall::Verify {
@@ -148,7 +150,8 @@ impl Side {
 
 #[test]
 fn each_kind_of_call_reaches_the_leader_and_brings_its_answer_back() {
-    let (mut one, mut two) = (Side::new(1), Side::new(2));
+    let mut one = Side::new(1);
+    let mut two = Side::new(2);
     let answers = [
         RoutedAnswer::Done,
         ErrorCode::ProducerFenced.into(),
@@ -189,7 +192,8 @@ fn a_topic_counts_as_deleted_only_after_the_metadata_is_refreshed() {
 
 #[test]
 fn a_call_that_was_delayed_across_an_election_is_refused() {
-    let (mut one, mut two) = (Side::new(1), Side::new(2));
+    let mut one = Side::new(1);
+    let mut two = Side::new(2);
     one.call(0, 0, marker("t"));
     two.learn_epoch(DATA, 3);
     two.receive(0, 1, &mut one);
@@ -200,7 +204,8 @@ fn a_call_that_was_delayed_across_an_election_is_refused() {
 
 #[test]
 fn a_restarted_caller_gets_no_answer_to_a_call_of_its_previous_process() {
-    let (mut one, mut two) = (Side::new(1), Side::new(2));
+    let mut one = Side::new(1);
+    let mut two = Side::new(2);
     one.call(0, 0, marker("t"));
     two.receive(0, 1, &mut one);
     two.step(0, CallsEvent::SessionEnded(BrokerId(1)));
@@ -214,7 +219,8 @@ fn a_restarted_caller_gets_no_answer_to_a_call_of_its_previous_process() {
 
 #[test]
 fn calls_beyond_the_bound_fail_at_once_and_the_others_at_their_deadline() {
-    let (mut one, bound) = (Side::new(1), MAX_CALLS as u64);
+    let mut one = Side::new(1);
+    let bound = MAX_CALLS as u64;
     (0..=bound).for_each(|token| one.call(0, token, marker("t")));
     one.run_timer(TIMEOUT_MS - 1);
     assert!(one.answers.keys().eq(&[bound]));
@@ -231,12 +237,16 @@ fn every_call_is_answered_once_and_with_its_own_answer() {
         |id: u64| RoutedAnswer::from([ErrorCode::None, ErrorCode::ProducerFenced][usize::from(id % 3 == 1)]);
     let lost = [ErrorCode::NetworkException.into(), ErrorCode::RequestTimedOut.into()];
     for seed in 0..40 {
-        let (mut random, mut one, mut two) = (Random::new(seed), Side::new(1), Side::new(2));
-        let (mut ms, mut calls) = (0, 0_u64);
+        let mut random = Random::new(seed);
+        let mut one = Side::new(1);
+        let mut two = Side::new(2);
+        let mut ms = 0;
+        let mut calls = 0_u64;
         for _ in 0..400 {
             match random.below(21) {
                 0..5 => {
-                    let (producer_id, topic) = (calls.cast_signed(), "t".into());
+                    let producer_id = calls.cast_signed();
+                    let topic = "t".into();
                     one.call(
                         ms,
                         calls,
@@ -318,7 +328,8 @@ fn the_fields_about_lost_markers_follow_those_of_earlier_releases() {
 
 #[test]
 fn a_marker_is_answered_without_its_span_until_the_upgrade_is_finalized() {
-    let (mut one, mut two) = (Side::new(1), Side::new(2));
+    let mut one = Side::new(1);
+    let mut two = Side::new(2);
     one.call(0, 1, marker("t"));
     two.receive(0, 1, &mut one);
     let (token, _) = two.delivered.pop_front().unwrap();

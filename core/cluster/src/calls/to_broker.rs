@@ -63,7 +63,8 @@ impl BrokerMessage {
     #[must_use]
     pub fn encode(self, token: u64) -> Frame {
         let mut head = BytesMut::with_capacity(128);
-        let (out, mut frame) = (&mut Writer::<PeerFormat>(&mut head), Frame::new());
+        let out = &mut Writer::<PeerFormat>(&mut head);
+        let mut frame = Frame::new();
         out.put(&token);
         match self {
             Self::Call(call) => {
@@ -112,7 +113,8 @@ impl BrokerMessage {
 }
 
 fn read_principal(from: &mut Reader<'_, PeerFormat>) -> Result<Principal, FieldError> {
-    let (text, broker) = (from.get::<String>("principal")?, Principal::broker());
+    let text = from.get::<String>("principal")?;
+    let broker = Principal::broker();
     let user = Principal::user_from_text(&text);
     user.or_else(|| (*text == *broker.as_str()).then_some(broker)).ok_or(FieldError::Invalid("principal"))
 }
@@ -126,7 +128,9 @@ mod tests {
     #[test]
     fn each_message_survives_the_wire() {
         let call = |principal, question: Option<&str>| {
-            let (host, timeout, body) = ("192.0.2.1".into(), Duration::from_secs(3), Bytes::from_static(b"body"));
+            let host = "192.0.2.1".into();
+            let timeout = Duration::from_secs(3);
+            let body = Bytes::from_static(b"body");
             BrokerMessage::Call(BrokerCall { principal, host, timeout, question: question.map(Arc::from), body })
         };
         let refusals =
@@ -153,7 +157,9 @@ mod tests {
 
     #[test]
     fn the_format_is_that_of_earlier_releases() {
-        let (principal, timeout, question) = (Principal::user("a"), Duration::from_secs(3), Some("q".into()));
+        let principal = Principal::user("a");
+        let timeout = Duration::from_secs(3);
+        let question = Some("q".into());
         let call = BrokerMessage::Call(BrokerCall { principal, host: "h".into(), timeout, question, body: "b".into() });
         let samples = [call, BrokerMessage::Refused(CallRefusal::Busy), BrokerMessage::Cancel]
             .map(|one| one.encode(7).to_bytes());

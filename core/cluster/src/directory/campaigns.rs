@@ -225,7 +225,8 @@ mod tests {
 
     #[test]
     fn an_election_begins_when_another_ends() {
-        let (mut campaigns, now) = (Campaigns::new(4), Instant::ZERO);
+        let mut campaigns = Campaigns::new(4);
+        let now = Instant::ZERO;
         campaigns.add(partitions(0..10));
         campaigns.add(partitions(0..10));
         assert_eq!(campaigns.waiting(), 10, "each waits once");
@@ -250,7 +251,8 @@ mod tests {
 
     #[test]
     fn slow_elections_keep_their_places_while_some_end() {
-        let (mut campaigns, after) = (Campaigns::new(2), |tenths| Instant::ZERO.after(STALL * tenths / 10));
+        let mut campaigns = Campaigns::new(2);
+        let after = |tenths| Instant::ZERO.after(STALL * tenths / 10);
         campaigns.add(partitions(0..6));
         assert_eq!(campaigns.next(after(0), true).first_attempts, partitions(0..2));
         campaigns.done(partitions(0..1)[0]);
@@ -268,7 +270,8 @@ mod tests {
 
     #[test]
     fn permits_pass_on_to_retries_in_order_and_only_within_the_limit() {
-        let (mut campaigns, now) = (Campaigns::new(3), Instant::ZERO);
+        let mut campaigns = Campaigns::new(3);
+        let now = Instant::ZERO;
         partitions(0..4).into_iter().for_each(|partition| campaigns.begin(partition));
         assert_eq!([4, 5, 4].map(|number| campaigns.request(now, partition(number))), [false; 3]);
         assert_eq!((campaigns.waiting(), campaigns.deadline(true)), (2, Instant::NEVER));
@@ -280,7 +283,8 @@ mod tests {
 
     #[test]
     fn a_retry_does_not_overtake_one_that_waits() {
-        let (mut campaigns, now) = (Campaigns::new(1), Instant::ZERO);
+        let mut campaigns = Campaigns::new(1);
+        let now = Instant::ZERO;
         assert_eq!([0, 1].map(|number| campaigns.request(now, partition(number))), [true, false]);
         assert!(campaigns.release(partition(0)));
         assert!(!campaigns.request(now, partition(0)));
@@ -289,7 +293,8 @@ mod tests {
 
     #[test]
     fn first_attempts_and_retries_share_the_permits_and_take_turns() {
-        let (mut campaigns, now) = (Campaigns::new(4), Instant::ZERO);
+        let mut campaigns = Campaigns::new(4);
+        let now = Instant::ZERO;
         let admitted = partitions(0..8).into_iter().filter(|partition| campaigns.request(now, *partition));
         assert_eq!(admitted.collect::<Vec<_>>(), partitions(0..4));
         campaigns.add(partitions(10..14));
@@ -303,7 +308,8 @@ mod tests {
 
     #[test]
     fn a_first_attempt_keeps_its_permit_after_a_defeat_until_it_stalls() {
-        let (mut campaigns, now) = (Campaigns::new(1), Instant::ZERO);
+        let mut campaigns = Campaigns::new(1);
+        let now = Instant::ZERO;
         campaigns.add(partitions(0..2));
         assert_eq!(campaigns.next(now, true).first_attempts, partitions(0..1));
         assert!(campaigns.request(now, partition(0)) && !campaigns.request(now, partition(5)));
@@ -318,7 +324,8 @@ mod tests {
 
     #[test]
     fn a_late_report_of_a_leader_does_not_cancel_a_retry() {
-        let (mut campaigns, now) = (Campaigns::new(1), Instant::ZERO);
+        let mut campaigns = Campaigns::new(1);
+        let now = Instant::ZERO;
         assert_eq!([0, 1].map(|number| campaigns.request(now, partition(number))), [true, false]);
         partitions(0..2).into_iter().for_each(|partition| campaigns.done(partition));
         assert!(campaigns.release(partition(0)));
@@ -327,7 +334,8 @@ mod tests {
 
     #[test]
     fn the_queue_does_not_grow_with_replicas_that_leave_it() {
-        let (mut campaigns, now) = (Campaigns::new(1), Instant::ZERO);
+        let mut campaigns = Campaigns::new(1);
+        let now = Instant::ZERO;
         campaigns.begin(partition(0));
         for _ in 0..100 {
             assert!(!campaigns.request(now, partition(1)) && !campaigns.release(partition(1)));

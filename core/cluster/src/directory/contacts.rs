@@ -100,7 +100,8 @@ impl Contacts {
     /// Updates the contacts after the metadata has changed from `before` to `image`: stores the addresses in `image`
     /// unless newer ones are known, and drops the brokers that have left the cluster.
     pub fn follow(&self, before: &Image, image: &Image) {
-        let (old, new) = (contacts(before), contacts(image));
+        let old = contacts(before);
+        let new = contacts(image);
         let has_left = |contact: &Contact| {
             let was_named = old.get(&contact.broker).is_some_and(|named| named.directory == contact.directory);
             image.membership().has_removed(contact.directory) || (was_named && !new.contains_key(&contact.broker))
@@ -133,7 +134,8 @@ fn has_moved(old: &Contact, new: &Contact) -> bool {
 }
 
 fn contact_of(broker: &Broker) -> Option<Contact> {
-    let (directory, incarnation) = (broker.directory, broker.incarnation);
+    let directory = broker.directory;
+    let incarnation = broker.incarnation;
     Some(Contact { broker: broker.id, directory, incarnation, address: broker.peer.clone()? })
 }
 

@@ -109,7 +109,8 @@ impl AddressFinder {
             others.partition(|other| directory.is_reachable(other.broker));
         let brokers: BTreeSet<BrokerId> = missing.iter().map(|other| other.broker).collect();
         if !brokers.is_subset(&self.missing) {
-            (self.pause, self.next_round) = (FIRST_PAUSE, now);
+            self.pause = FIRST_PAUSE;
+            self.next_round = now;
         }
         self.missing = brokers;
         if now < self.next_round || (missing.is_empty() && !is_empty) {
@@ -140,14 +141,16 @@ impl AddressFinder {
         for member in answers.iter().flatten().filter_map(Answer::bound) {
             match &member.verdict {
                 _ if member.cluster_id != self.me.cluster_id => {
-                    let (other, own) = (&member.cluster_id, &self.me.cluster_id);
+                    let other = &member.cluster_id;
+                    let own = &self.me.cluster_id;
                     greeted.refusal = Some(format!("it belongs to cluster {other}, and this broker to {own}"));
                 }
                 JoinDecision::Removed | JoinDecision::Healed => greeted.is_removed = true,
                 JoinDecision::Duplicate(why) => {
                     let image = directory.image();
                     greeted.is_replaced |= image.epoch() > 0 && image.generation() < member.replaced_in;
-                    (greeted.is_duplicate, greeted.refusal) = (true, Some(why.clone()));
+                    greeted.is_duplicate = true;
+                    greeted.refusal = Some(why.clone());
                 }
                 JoinDecision::Later(why) | JoinDecision::Refused(why) => greeted.refusal = Some(why.clone()),
                 JoinDecision::Noted | JoinDecision::Admitted(_) => {

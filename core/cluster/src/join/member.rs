@@ -130,7 +130,9 @@ impl Member {
     }
 
     pub(super) fn stated(&self, verdict: JoinDecision) -> BoundAnswer {
-        let (cluster_id, founder, directory) = (self.cluster_id.clone(), self.founder, self.contact.directory);
+        let cluster_id = self.cluster_id.clone();
+        let founder = self.founder;
+        let directory = self.contact.directory;
         BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts: Vec::new(), replaced_in: 0 }
     }
 

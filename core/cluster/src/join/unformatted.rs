@@ -186,7 +186,8 @@ impl Unformatted {
         for (name, member) in self.members() {
             match &member.verdict {
                 JoinDecision::Admitted(broker) => {
-                    let (cluster_id, contacts) = (member.cluster_id.clone(), member.contacts.clone());
+                    let cluster_id = member.cluster_id.clone();
+                    let contacts = member.contacts.clone();
                     let binding = Binding { cluster_id, broker: *broker, founder, founders: Vec::new(), contacts };
                     return Decision::Bind(binding);
                 }

@@ -140,7 +140,8 @@ impl ReplayGuard {
         if registered(broker).is_none() {
             return Freshness::Unknown;
         }
-        let (is_for_me, next) = (self.has_used(echo), self.next);
+        let is_for_me = self.has_used(echo);
+        let next = self.next;
         let since = self.senders.get(&broker).map_or(self.floor, |sender| sender.accepted_at);
         let same = self.senders.get_mut(&broker).filter(|it| is_for_me && it.newest().abs_diff(serial) < MAX_STEP);
         let is_same_process = same.is_some();
@@ -186,7 +187,8 @@ impl ReplayGuard {
 /// Returns the sender, the serial and the echo, or `None` for a random nonce.
 fn fields(nonce: &Nonce) -> Option<(BrokerId, u64, u64)> {
     let (broker, numbers) = nonce.strip_prefix(&MARK)?.split_first_chunk()?;
-    let (serial, echo) = (numbers.first_chunk()?, numbers.last_chunk()?);
+    let serial = numbers.first_chunk()?;
+    let echo = numbers.last_chunk()?;
     Some((BrokerId(i32::from_be_bytes(*broker)), u64::from_be_bytes(*serial), u64::from_be_bytes(*echo)))
 }
 

@@ -83,7 +83,8 @@ fn a_proof_holds_for_one_challenge_and_one_cluster() {
 
 #[test]
 fn a_datagram_is_bounded_encrypted_and_refused_after_any_change() {
-    let (ring, cluster) = (ring(&[OLD]), ClusterTag::of("a"));
+    let ring = ring(&[OLD]);
+    let cluster = ClusterTag::of("a");
     assert_eq!(sealed(&ring, &[0; MAX_DATAGRAM - SEAL_LENGTH]).len(), MAX_DATAGRAM);
     assert_eq!(ring.seal(cluster, [7; NONCE_LENGTH], &[0; MAX_DATAGRAM - SEAL_LENGTH + 1]), None);
     let datagram = sealed(&ring, b"broker-1.example");

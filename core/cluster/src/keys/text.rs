@@ -79,7 +79,9 @@ fn base64_digit(digit: char) -> Option<u32> {
 
 /// Joins digits of `width` bits into bytes, and drops the bits that are left over.
 fn pack(digits: &[u32], width: u32) -> Vec<u8> {
-    let (mut bytes, mut pending, mut bits) = (Vec::new(), 0_u32, 0);
+    let mut bytes = Vec::new();
+    let mut pending = 0_u32;
+    let mut bits = 0;
     for digit in digits {
         pending = (pending << width) | digit;
         bits += width;

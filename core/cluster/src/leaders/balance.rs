@@ -86,7 +86,8 @@ impl Balance {
 
     /// Queues the partitions that prefer this broker, and in which it has been an in-sync follower for `delay`.
     fn check(&mut self, now: Instant, delay: Duration, directory: &Directory) {
-        let (image, me) = (directory.image(), self.me);
+        let image = directory.image();
+        let me = self.me;
         let hosted = || image.topics().flat_map(|topic| topic.partitions_on(me));
         let is_in_sync = |partition| Some(self.other_leader(directory, partition)?.in_sync.contains(&me));
         let eligible: Vec<_> = self
@@ -114,7 +115,8 @@ impl Balance {
 
     /// The partitions that this broker should lead, and of which it is an in-sync follower.
     fn wanted(&self, directory: &Directory, image: &Image) -> Vec<TopicPartition> {
-        let (racks, mut wanted) = (LeaderRacks::of(image), Vec::new());
+        let racks = LeaderRacks::of(image);
+        let mut wanted = Vec::new();
         let should_lead = |partition, known: &Assignment, preferred: Option<BrokerId>| {
             let may_lead = preferred == Some(self.me) || (racks.has(self.me) && known.has_replica(self.me));
             let leader = may_lead.then(|| self.other_leader(directory, partition))??;

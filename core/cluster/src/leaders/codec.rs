@@ -104,7 +104,8 @@ impl Field<LeadersFormat> for Entry {
     }
 
     fn get(from: &mut Reader<'_, LeadersFormat>, _: &'static str) -> Result<Self, FieldError> {
-        let (leads, epoch) = (from.get("an entry's flags")?, from.get("an entry's epoch")?);
+        let leads = from.get("an entry's flags")?;
+        let epoch = from.get("an entry's epoch")?;
         let Some(count) = from.when::<u8>(leads, "in-sync replicas")? else { return Ok(Self::Left { epoch }) };
         Ok(Self::Leads { epoch, in_sync: from.repeat(count.into(), "in-sync replica")? })
     }

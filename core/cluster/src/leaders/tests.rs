@@ -318,7 +318,8 @@ fn a_new_session_removes_outdated_entries() {
     // Broker 1 starts again and leads nothing.
     let directory = Arc::new(Directory::new(image(1)));
     let side = net.sides.get_mut(&1).expect("broker 1");
-    (side.core, side.directory) = (Leaders::new(BrokerId(1), Arc::clone(&directory), Some(REBALANCE_DELAY)), directory);
+    side.core = Leaders::new(BrokerId(1), Arc::clone(&directory), Some(REBALANCE_DELAY));
+    side.directory = directory;
     net.join(1, 3);
     net.settle();
     assert_eq!(net.leader(3, 0), None);
@@ -397,7 +398,8 @@ fn tables_agree_when_sessions_hold() {
         let mut truth: BTreeMap<i32, (LeaderEpoch, i32)> = BTreeMap::new();
         let broker = |rng: &mut SeededRng| 1 + i32::try_from(rng.below(4)).expect("small");
         for _ in 0..300 {
-            let (a, b) = (broker(&mut rng), broker(&mut rng));
+            let a = broker(&mut rng);
+            let b = broker(&mut rng);
             let number = i32::try_from(rng.below(6)).expect("small");
             match rng.below(10) {
                 0..=2 => {

@@ -130,7 +130,9 @@ impl Automatic {
     }
 
     fn disturb(&mut self) {
-        (self.calm_since, self.is_uneven, self.trial) = (None, false, None);
+        self.calm_since = None;
+        self.is_uneven = false;
+        self.trial = None;
     }
 
     /// Returns whether a broker has started, joined or left. Other brokers need a rebalance of their own, so a join or a
@@ -174,9 +176,11 @@ impl Automatic {
                 None => return Some(trial.survey.deadline()),
             }
         };
-        (self.trial, self.last_trial) = (None, context.now);
+        self.trial = None;
+        self.last_trial = context.now;
         if std::mem::replace(&mut self.is_uneven, is_uneven) && is_uneven {
-            let (kind, bytes_per_second) = (OperationKind::AUTOMATIC_REBALANCE, context.settings.automatic_rate);
+            let kind = OperationKind::AUTOMATIC_REBALANCE;
+            let bytes_per_second = context.settings.automatic_rate;
             out.push(OperationsEffect::Propose(MembershipCommand::Begin { kind, bytes_per_second }));
         }
         None
@@ -235,7 +239,8 @@ impl Running {
             is_down || context.settings.automatic_delay.is_none() || is_in_the_way(context, self.number, has_start);
         let left = context.directory.observed().progress(self.number).map_or(u64::MAX, |report| report.bytes_left);
         if operation.moved > self.progress.0 || left < self.progress.1 {
-            (self.progress, self.advanced_at) = ((operation.moved, left), now);
+            self.progress = (operation.moved, left);
+            self.advanced_at = now;
         }
         let ends = self.gives_way || self.advanced_at.after(STALL_TIMEOUT) <= now;
         self.is_halted = ends || self.unreachable_since.is_some();
@@ -249,7 +254,8 @@ impl Running {
                 waits_for: None,
             });
             let cause = if ends { "It ends early." } else { "It pauses while a broker is unreachable." };
-            (progress.time_left, progress.waits_for) = (None, Some(cause.to_owned()));
+            progress.time_left = None;
+            progress.waits_for = Some(cause.to_owned());
             context.directory.observed().set_progress(self.number, progress);
         }
         if ends && self.next_ending <= now {

@@ -86,7 +86,8 @@ impl Message {
         Ok(match from.get("the kind of a message about operations")? {
             Self::ASK => Self::Ask { token: from.get("token")?, partitions: from.get("partitions")? },
             Self::SIZES => {
-                let (token, mut sizes) = (from.get("token")?, from.get::<Vec<Size>>("sizes")?);
+                let token = from.get("token")?;
+                let mut sizes = from.get::<Vec<Size>>("sizes")?;
                 let space: Option<SpaceReport> = from.get("space").ok();
                 sizes.iter_mut().for_each(|size| size.skipped = from.get("skipped").unwrap_or(0));
                 let capacity = from.get("capacity").unwrap_or(0);
@@ -141,7 +142,9 @@ impl Field<OperationsFormat> for Progress {
     }
 
     fn get(from: &mut Reader<'_, OperationsFormat>, name: &'static str) -> Result<Self, FieldError> {
-        let (executor, partitions_left, bytes_left) = (from.get("executor")?, from.get(name)?, from.get(name)?);
+        let executor = from.get("executor")?;
+        let partitions_left = from.get(name)?;
+        let bytes_left = from.get(name)?;
         let time_left = Some(from.get::<u64>("time")?).filter(|time| *time != UNKNOWN).map(Duration::from_millis);
         let text: Vec<u8> = from.get("text")?;
         let waits_for = (!text.is_empty()).then(|| String::from_utf8_lossy(&text).into_owned());

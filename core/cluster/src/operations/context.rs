@@ -58,7 +58,8 @@ impl<'a> OperationContext<'a> {
 
     /// Sends a message to all other reachable brokers.
     pub(super) fn broadcast(&self, message: &Message, out: &mut Vec<OperationsEffect>) {
-        let (message, others) = (message.encode(), self.reachable().filter(|id| *id != self.me));
+        let message = message.encode();
+        let others = self.reachable().filter(|id| *id != self.me);
         out.extend(others.map(|to| OperationsEffect::Send { to, message: message.clone() }));
     }
 

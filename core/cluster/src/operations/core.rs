@@ -76,7 +76,8 @@ impl Operations {
         if Arc::ptr_eq(&image, &self.image) {
             return;
         }
-        let (before, membership) = (&self.image.membership().operations, image.membership());
+        let before = &self.image.membership().operations;
+        let membership = image.membership();
         for Operation { number, kind, .. } in
             membership.operations.values().filter(|one| !before.contains_key(&one.number))
         {
@@ -192,7 +193,8 @@ impl Parts {
     ) -> Instant {
         match Message::decode(body) {
             Ok(Message::Ask { token, partitions }) => {
-                let (sizes, space) = (measure(context.directory, &partitions), context.directory.space().report());
+                let sizes = measure(context.directory, &partitions);
+                let space = context.directory.space().report();
                 let message = Message::Sizes { token, sizes, space }.encode();
                 out.push(OperationsEffect::Send { to: from, message });
             }

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn empty_partitions_that_have_moved_do_not_shorten_the_time_of_a_throttled_copy() {
-        let (mut estimate, at) = (Estimate::default(), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
+        let mut estimate = Estimate::default();
+        let at = |seconds| Instant::ZERO.after(Duration::from_secs(seconds));
         assert_eq!(estimate.sample(at(0), 40, 30_000_000, 500_000), None);
         assert_eq!(estimate.sample(at(2), 6, 29_000_000, 500_000), Some(Duration::from_secs(58)));
     }

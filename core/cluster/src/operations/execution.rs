@@ -121,7 +121,8 @@ impl Execution {
         self.follow(context, absent);
         let own = context.moving().filter(|(_, topic, known)| concerns(context.image, operation, topic, known));
         let own: Vec<Moving<'_>> = own.map(|(partition, _, known)| (partition, known)).collect();
-        let (first, effects) = (self.precedent(context, operation), out.len());
+        let first = self.precedent(context, operation);
+        let effects = out.len();
         let mut deadline = Instant::NEVER;
         if has_returned(context, operation.kind) {
             if self.next_ending <= context.now {
@@ -165,7 +166,10 @@ impl Execution {
             absent: absent.clone(),
         };
         if basis != self.basis {
-            (self.basis, self.stage, self.is_level, self.queue) = (basis, Stage::Unplanned, false, Queue::default());
+            self.basis = basis;
+            self.stage = Stage::Unplanned;
+            self.is_level = false;
+            self.queue = Queue::default();
         }
     }
 
@@ -225,7 +229,8 @@ impl Execution {
         };
         match operation.kind {
             OperationKind::Rebalance { .. } => {
-                let (first, advancing) = (removals.clone().next(), removals.find(|other| advances(other)));
+                let first = removals.clone().next();
+                let advancing = removals.find(|other| advances(other));
                 let all_wait = first.is_some() && advancing.is_none();
                 self.removals_wait = all_wait.then(|| self.removals_wait.unwrap_or(context.now));
                 let patience = context.settings.avoid_timeout;
@@ -243,7 +248,8 @@ impl Execution {
             let levels = operation.kind.leaving().is_none() && !self.is_level;
             let planner = Planner::new(Arc::clone(context.image), operation.clone(), self.basis.absent.clone(), levels);
             let planner = planner.with_space(survey.space(context));
-            (self.stage, self.planned_epoch) = (Stage::Planning(Box::new(planner)), context.image.epoch());
+            self.stage = Stage::Planning(Box::new(planner));
+            self.planned_epoch = context.image.epoch();
         }
         let Stage::Planning(planner) = &mut self.stage else { return };
         let Some(plan) = planner.advance(PLANNING_BUDGET, &|partition| survey.load(partition)) else { return };
@@ -258,7 +264,9 @@ impl Execution {
         }
         self.stage =
             Stage::Planned { had_moves: !moves.is_empty(), unplaced: first_unplaced.map(|first| (first, unplaced)) };
-        (self.queue, self.unfinished, self.planned_at) = (Queue::new(moves), None, context.now);
+        self.queue = Queue::new(moves);
+        self.unfinished = None;
+        self.planned_at = context.now;
     }
 
     /// Ends the operation if it has reached its aim, or asks for another plan. Call it only when none of the

@@ -102,8 +102,10 @@ impl Handovers {
     /// leaving. Those in `leader.preferred.racks` come first. `None` if there is none, or if this broker does not lead.
     fn successor(&self, context: OperationContext<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
         let view = context.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
-        let (in_sync, (_, known)) = (view.in_sync_brokers(), context.find(partition)?);
-        let (racks, mut wanted) = (LeaderRacks::of(context.image), known.target_replicas().to_vec());
+        let in_sync = view.in_sync_brokers();
+        let (_, known) = context.find(partition)?;
+        let racks = LeaderRacks::of(context.image);
+        let mut wanted = known.target_replicas().to_vec();
         if self.goal == HandoverScope::Preferred {
             // If the racks prefer another replica than the first, that one asks by itself.
             wanted.truncate(1);

@@ -90,7 +90,9 @@ impl Queue {
             self.paid_until = self.paid_until.min(context.now.after(self.cost(UNLIMITED_BYTES)));
         }
         self.is_paced = false;
-        let (mut moves, mut without_room, mut rooms) = (Vec::new(), Vec::new(), survey.space(context).rooms);
+        let mut moves = Vec::new();
+        let mut without_room = Vec::new();
+        let mut rooms = survey.space(context).rooms;
         for _ in 0..self.waiting.len().min(MAX_MOVES_PER_COMMAND.saturating_sub(self.proposed.len())) {
             let Some(planned) = self.waiting.pop_front() else { break };
             let Some((partition, known)) = still_due(context, &planned.step) else {

@@ -36,7 +36,9 @@ pub(super) struct StuckMoves(BTreeMap<TopicPartition, Watched>);
 impl StuckMoves {
     /// Judges each running reassignment again.
     pub(super) fn follow(&mut self, context: OperationContext<'_>, survey: &Survey) {
-        let (before, space, now) = (std::mem::take(&mut self.0), survey.space(context), context.now);
+        let before = std::mem::take(&mut self.0);
+        let space = survey.space(context);
+        let now = context.now;
         for (partition, _, known) in context.moving() {
             let Some(target) = &known.reassignment else { continue };
             let lacking = survey.lacking(partition, known);

@@ -101,7 +101,8 @@ impl Survey {
     /// Reduces the bytes of a move to those that it copies. A plan counts whole logs, to whose size new replicas grow.
     pub(super) fn count_only_tails(&self, planned: &mut PlannedMove) {
         let partition = TopicPartition::new(planned.step.topic, planned.step.partition);
-        let (whole, tail) = (self.load(partition).bytes, self.tail(partition));
+        let whole = self.load(partition).bytes;
+        let tail = self.tail(partition);
         if tail < whole {
             planned.bytes = planned.bytes.div_ceil(whole).saturating_mul(tail);
         }
@@ -180,7 +181,8 @@ impl Survey {
             }
             return;
         }
-        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), context.now.after(PAGE_TIMEOUT));
+        walk.awaited = page.iter().map(|(_, id)| *id).collect();
+        walk.until = context.now.after(PAGE_TIMEOUT);
         self.token += 1;
         // A plan needs the size of each disk, also from a broker that leads nothing.
         for to in context.reachable().filter(|id| *id != context.me && context.directory.space_of(*id).is_none()) {

@@ -87,7 +87,9 @@ fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     let mut world = World::new(&[""; 5], 30);
     // Only remote brokers report log sizes in this test, and the executor's own logs count as empty. So let broker 2
     // lead its partitions: it is leaving and therefore not the executor.
-    (world.partition_bytes, world.move_ms, world.leader) = (100 * MIB, 2_000, Some(BrokerId(2)));
+    world.partition_bytes = 100 * MIB;
+    world.move_ms = 2_000;
+    world.leader = Some(BrokerId(2));
     world.begin(decommission(2), Some(50 * MIB));
     world.run(5_000);
     let before = world.progress(2, 1).bytes_left;
@@ -102,8 +104,11 @@ fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
 #[test]
 fn moves_of_tiered_partitions_are_paced_and_counted_by_their_tails() {
     let mut world = World::new(&[""; 5], 6);
-    (world.partition_bytes, world.skipped, world.leader) = (1_000 * MIB, 990 * MIB, Some(BrokerId(2)));
-    (world.space, world.finishes_moves) = ((1..=5).map(|id| (id, room(10_000))).collect(), false);
+    world.partition_bytes = 1_000 * MIB;
+    world.skipped = 990 * MIB;
+    world.leader = Some(BrokerId(2));
+    world.space = (1..=5).map(|id| (id, room(10_000))).collect();
+    world.finishes_moves = false;
     world.begin(decommission(2), Some(50 * MIB));
     world.run(5_000);
     assert_eq!(world.progress(2, 1).bytes_left, 60 * MIB);
@@ -119,7 +124,8 @@ fn room(mib: u64) -> SpaceReport {
 /// Broker 2 is about to leave with `partitions` of 10 MiB, and brokers 4 and 5 have room for so many MiB.
 fn leaving_with_rooms(partitions: i32, rooms: [u64; 2]) -> World {
     let mut world = World::new(&[""; 5], partitions);
-    (world.partition_bytes, world.leader) = (10 * MIB, Some(BrokerId(2)));
+    world.partition_bytes = 10 * MIB;
+    world.leader = Some(BrokerId(2));
     world.space = BTreeMap::from([(4, room(rooms[0])), (5, room(rooms[1]))]);
     world.run(100);
     world.begin(decommission(2), None);
@@ -184,7 +190,8 @@ fn an_operation_that_cannot_advance_names_the_cause() {
     world.run(5_000);
     assert!(waits_for(&world, 1).starts_with("The metadata log decides nothing."));
     assert_eq!(waits_for(&world, 2), "Operation 1, a decommission, goes first.");
-    (world.has_majority, world.finishes_moves) = (true, false);
+    world.has_majority = true;
+    world.finishes_moves = false;
     world.run(35_000);
     assert!(waits_for(&world, 1).contains("has come no closer"), "{}", waits_for(&world, 1));
     world.finishes_moves = true;
@@ -351,7 +358,8 @@ fn a_broken_rule_of_healing_is_noticed() {
 
 #[test]
 fn the_format_is_that_of_earlier_releases() {
-    let (time, waits_for) = (Duration::from_secs(7), Some("cause".to_owned()));
+    let time = Duration::from_secs(7);
+    let waits_for = Some("cause".to_owned());
     let progress =
         Progress { executor: BrokerId(3), partitions_left: 1, bytes_left: 2, time_left: Some(time), waits_for };
     let sizes = vec![Size { partition: tp(1), bytes: 3, skipped: 2, start: 4, end: 5 }];

@@ -69,7 +69,8 @@ impl Sessions {
             timer: Instant::NEVER,
         };
         sessions.add_peers(&sessions.wanted());
-        let (vitals, clock) = (Arc::clone(sessions.directory.vitals()), Arc::clone(sessions.directory.clock()));
+        let vitals = Arc::clone(sessions.directory.vitals());
+        let clock = Arc::clone(sessions.directory.clock());
         sessions.monitor = settings.has_vitals.then(|| Monitor::new(local.broker, vitals, clock, sessions.is_alone()));
         sessions
     }
@@ -238,7 +239,8 @@ impl Sessions {
             monitor.carried(now, frame.len());
         }
         let has_session = |this: &Self| this.peers.get(&broker).is_some_and(|peer| peer.session().is_some());
-        let (first, had_session) = (out.len(), has_session(self));
+        let first = out.len();
+        let had_session = has_session(self);
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
         if had_session && !has_session(self) {
             self.monitor.iter_mut().for_each(|monitor| monitor.session_closed(now, broker));
@@ -249,7 +251,8 @@ impl Sessions {
             _ => None,
         });
         let Some((at, from, messages)) = delivery else { return };
-        let (refusals, mut notices) = (self.refuse_fetches(from, messages), Vec::new());
+        let refusals = self.refuse_fetches(from, messages);
+        let mut notices = Vec::new();
         self.replicas.addressed(messages.iter().map(|message| message.partition), &mut notices);
         let after = at + notices.len() + 1;
         out.splice(at..at, notices);
@@ -358,7 +361,8 @@ impl Core for Sessions {
     type Effect = SessionsEffect;
 
     fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
-        let (raw, now) = (now, now.instant);
+        let raw = now;
+        let now = now.instant;
         self.directory.presence().note(raw, self.settings.gaps());
         match event {
             // The closure has nothing to do: `with_each_peer` itself starts the dials that are due for each peer.

@@ -231,7 +231,8 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
     let mut pair = Pair::new();
     for epoch in 1..=3 {
         let message = Message::BeginEpoch(BeginEpoch { epoch });
-        let (to, records) = (key(1), Bytes::new());
+        let to = key(1);
+        let records = Bytes::new();
         pair.step(2, SessionsEvent::Send { partition: tp(4), to, message, records, catch_up: false });
     }
     pair.settle();
@@ -271,7 +272,8 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         stream: 0,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
-        let (message, records) = (Message::Fetch(request), Bytes::new());
+        let message = Message::Fetch(request);
+        let records = Bytes::new();
         pair.step(2, SessionsEvent::Send { partition: tp(4), to, message, records, catch_up: false });
         pair.step(2, SessionsEvent::TurnEnded);
         pair.settle();
@@ -287,7 +289,8 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
 
 #[test]
 fn followers_and_witnesses_fetch_again_after_a_loss() {
-    let (mut pair, log) = (Pair::new(), log_view());
+    let mut pair = Pair::new();
+    let log = log_view();
     pair.sides[&1].lead(tp(0), Some(2), 1, &log);
     pair.sides[&1].lead(tp(1), Some(1), 1, &log);
     // Partition 2 gets no read view. That makes its replica look like a witness: a voter without a log.
@@ -309,7 +312,8 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
 
 #[test]
 fn recently_written_partitions_campaign_first() {
-    let (mut pair, idle) = (Pair::new(), log_view());
+    let mut pair = Pair::new();
+    let idle = log_view();
     let written = [5, 9].map(|wall| {
         let mut log = open_log();
         let batch = BatchBuilder::new(wall, Codec::None).push(None, Some(b"value")).build().expect("builds");

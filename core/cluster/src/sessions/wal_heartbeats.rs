@@ -40,7 +40,8 @@ impl WalHeartbeats {
     /// Returns the next WAL heartbeat to write, if it is due.
     pub(super) fn take_due(&mut self, now: Instant) -> Option<u32> {
         (self.due <= now).then(|| {
-            (self.count, self.due) = (self.count.saturating_add(1), Instant::NEVER);
+            self.count = self.count.saturating_add(1);
+            self.due = Instant::NEVER;
             self.count
         })
     }
@@ -61,7 +62,8 @@ pub(super) fn encode(count: u32, set_aside: &[TopicPartition]) -> SubsystemMessa
 /// Further bytes are left to later releases.
 pub(super) fn decode(body: Bytes) -> Result<(u32, Vec<TopicPartition>), FieldError> {
     let from = &mut Reader::<PeerFormat>::sharing(&body);
-    let (count, partitions) = (from.get::<u32>("beat")?, from.count(PARTITION_LEN, "partitions")?);
+    let count = from.get::<u32>("beat")?;
+    let partitions = from.count(PARTITION_LEN, "partitions")?;
     Ok((count, from.repeat(partitions.min(MAX_SET_ASIDE), "partition")?))
 }
 

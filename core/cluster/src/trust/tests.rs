@@ -69,8 +69,11 @@ fn a_discovery_must_fit_the_name() {
 
 #[test]
 fn a_relayed_request_needs_a_member_with_its_own_certificate() {
-    let (image, me) = (founded(&member(1)), BrokerId(7));
-    let (cluster_id, principal, host) = ("c".to_owned(), "User:alice".to_owned(), "192.0.2.1".to_owned());
+    let image = founded(&member(1));
+    let me = BrokerId(7);
+    let cluster_id = "c".to_owned();
+    let principal = "User:alice".to_owned();
+    let host = "192.0.2.1".to_owned();
     let relay = Relay { cluster_id, from: BrokerId(1), to: me, principal, host };
     assert_eq!(Relay::read(&relay.frame().slice(LENGTH_LEN..)), Some(relay.clone()));
     assert_eq!(Relay::read(&keepalive_frame(1).slice(LENGTH_LEN..)), None);
@@ -99,7 +102,8 @@ fn only_requests_that_describe_are_relayed() {
 fn a_flood_displaces_only_its_own_oldest_connections() {
     const CAPACITY: usize = 8;
     for seed in 0..20 {
-        let (mut random, mut pending_connections) = (Random::new(seed), PendingConnections::new(CAPACITY));
+        let mut random = Random::new(seed);
+        let mut pending_connections = PendingConnections::new(CAPACITY);
         let mut model: Vec<(u64, u8, usize)> = Vec::new();
         for step in 0..300 {
             if !model.is_empty() && random.below(4) == 0 {

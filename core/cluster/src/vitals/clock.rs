@@ -155,7 +155,8 @@ impl ClusterClock {
     #[mutation(RefuseAfterSleep => 0)]
     pub fn unrefuted_lead(&self, raw: Now, corrected: Now) -> i64 {
         let is_open = || {
-            let (own, state) = (origin(raw.instant, raw.wall), self.state.lock());
+            let own = origin(raw.instant, raw.wall);
+            let state = self.state.lock();
             state.confirmed.is_some() && state.settled.is_none_or(|settled| own.abs_diff(settled) > TOLERANCE)
         };
         if raw.wall != corrected.wall && is_open() { raw.wall.saturating_sub(corrected.wall) } else { 0 }
@@ -205,7 +206,8 @@ impl ClusterClock {
 
     /// Derives the cluster's time from this machine's clock and those of the `peers`.
     pub(super) fn compare(&self, raw: Now, peers: &[PeerClock]) {
-        let (own, mut state) = (origin(raw.instant, raw.wall), self.state.lock());
+        let own = origin(raw.instant, raw.wall);
+        let mut state = self.state.lock();
         let mut clocks: Vec<i64> = peers.iter().map(|peer| peer.own).chain([own]).collect();
         match peers {
             [] => return,
@@ -255,10 +257,12 @@ impl State {
         }
         let ahead = own.saturating_sub(self.confirmed.unwrap_or(own)).max(0);
         self.jump.take_if(|(to, _)| own.abs_diff(*to) > TOLERANCE);
-        let (by, (_, since)) = (Duration::from_millis(ahead.unsigned_abs()), *self.jump.get_or_insert((own, now)));
+        let by = Duration::from_millis(ahead.unsigned_abs());
+        let (_, since) = *self.jump.get_or_insert((own, now));
         let left = by.min(MAX_HOLD).saturating_sub(now.since(since));
         if ahead.unsigned_abs() <= TOLERANCE || left.is_zero() {
-            (self.confirmed, self.jump) = (Some(own), None);
+            self.confirmed = Some(own);
+            self.jump = None;
             return (0, None);
         }
         (ahead, Some(ClockHold::Jumped(by, left)))

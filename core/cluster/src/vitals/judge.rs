@@ -130,7 +130,8 @@ impl Judge {
         own.is_over |= self.score == 0 && self.wavers_until <= Some(now);
         if self.quiet_until() <= now {
             tracing::info!("this broker is no longer degraded");
-            (self.verdict, self.remembered_until) = (None, now.after(MEMORY));
+            self.verdict = None;
+            self.remembered_until = now.after(MEMORY);
         }
     }
 }

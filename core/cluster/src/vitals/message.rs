@@ -65,7 +65,9 @@ layout!(
     Degradation,
     |it, out| out.put(&it.broker).put(&it.symptom).put(&it.is_over).put(&it.is_drained),
     |from, name| {
-        let (broker, symptom, is_over) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        let broker = from.get(name)?;
+        let symptom = from.get(name)?;
+        let is_over = from.get(name)?;
         Ok(Self { is_over, ..Self::new(broker, symptom, from.get(name)?) })
     }
 );

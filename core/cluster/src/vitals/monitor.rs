@@ -202,7 +202,8 @@ impl Monitor {
             }
             Ok(Message::Pong { sent, wall, confirmed }) => {
                 let clock = PeerClock { own: origin(now, wall), confirmed: confirmed.map(|wall| origin(now, wall)) };
-                let (sent, is_unconfirmed) = (Instant::from_micros(sent), self.clock.confirmed(now).is_none());
+                let sent = Instant::from_micros(sent);
+                let is_unconfirmed = self.clock.confirmed(now).is_none();
                 // A late answer makes the peer's clock look slow, which is only better than no clock.
                 let is_timely = now.since(sent) < LONG_TIME * if is_unconfirmed { 10 } else { 1 };
                 self.link(now, from).answered(now, sent, is_timely.then_some(clock));
@@ -231,9 +232,11 @@ impl Monitor {
             self.next_sample = now.after(INTERVAL);
             self.sample(now);
         }
-        (self.ticks, self.next_tick) = (self.ticks + 1, self.next_sample);
+        self.ticks = self.ticks + 1;
+        self.next_tick = self.next_sample;
         if peers.is_empty() {
-            (self.next_tick, self.judge) = (Instant::NEVER, Judge::default());
+            self.next_tick = Instant::NEVER;
+            self.judge = Judge::default();
         }
         let mut own = self.report(now, peers, state);
         // Peers of an earlier release tell no time.

@@ -91,7 +91,8 @@ impl Peaks {
             if self.is_rising && high > self.excused && self.count > WARM_UP {
                 self.end(now, high);
             }
-            (self.is_rising, self.extreme) = (!self.is_rising, sample);
+            self.is_rising = !self.is_rising;
+            self.extreme = sample;
         } else if low > high {
             self.extreme = sample;
         }

@@ -56,7 +56,8 @@ fn time(now: u64, skew: i64) -> Now {
 }
 
 fn broker(at: usize, skew: i64) -> Broker {
-    let (vitals, clock) = (Arc::<Vitals>::default(), Arc::<ClusterClock>::default());
+    let vitals = Arc::<Vitals>::default();
+    let clock = Arc::<ClusterClock>::default();
     let monitor = Monitor::new(process(at).key.broker, Arc::clone(&vitals), Arc::clone(&clock), false);
     let met = BTreeSet::new();
     Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0, stalled_until: 0, met }
@@ -84,7 +85,9 @@ impl Cluster {
     }
 
     fn step(&mut self, at: usize) {
-        let (now, network, count) = (self.now, self.network, self.brokers.len());
+        let now = self.now;
+        let network = self.network;
+        let count = self.brokers.len();
         let delay = |peer: usize, size| network(at.min(peer), at.max(peer), now, size);
         let Broker { monitor, flush, flush_began, skew, epoch, met, .. } = &mut self.brokers[at];
         let raw = time(now, *skew);
@@ -98,7 +101,8 @@ impl Cluster {
         if monitor.deadline() <= raw.instant {
             met.extend((0..count).filter(|peer| delay(*peer, 0).is_some()));
             let session = |peer| {
-                let (broker, process) = (process(peer).key.broker, delay(peer, 0).map(|_| process(peer)));
+                let broker = process(peer).key.broker;
+                let process = delay(peer, 0).map(|_| process(peer));
                 PeerSession {
                     broker,
                     process,
@@ -215,7 +219,8 @@ fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
         |it| {
             it.network = |_, _, _, _| Some(200);
             it.run(25);
-            (it.brokers[1], it.brokers[2]) = (broker(1, 0), broker(2, 0));
+            it.brokers[1] = broker(1, 0);
+            it.brokers[2] = broker(2, 0);
         },
         |it| {
             it.network = |_, b, at, _| (b != 2 || !(17_000..18_000).contains(&at)).then_some(200);
@@ -225,7 +230,8 @@ fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
         |it| {
             it.network = |_, _, _, _| Some(200);
             it.run(5);
-            (it.brokers[1], it.brokers[2]) = (broker(1, 0), broker(2, 0));
+            it.brokers[1] = broker(1, 0);
+            it.brokers[2] = broker(2, 0);
         },
         |it| it.brokers.iter_mut().for_each(|one| one.flush = Some(2_000)),
         |it| it.brokers.iter_mut().for_each(|one| one.skew = DAY),
@@ -288,7 +294,8 @@ fn a_broker_that_starts_behind_a_cut_is_drained_unless_it_leads() {
         let mut cluster = Cluster::sound(3);
         cluster.network = down[started];
         cluster.run(10);
-        (cluster.brokers[started], cluster.network) = (broker(started, 0), network);
+        cluster.brokers[started] = broker(started, 0);
+        cluster.network = network;
         cluster.run(15);
         for one in &cluster.brokers {
             let verdicts = one.vitals.degraded();

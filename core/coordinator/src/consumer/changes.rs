@@ -69,7 +69,8 @@ impl Change {
 impl ConsumerGroup {
     /// Appends the record of `change` and applies it. Does nothing if the log already has that value.
     pub(super) fn write(&mut self, change: Change, work: &mut GroupContext<'_>) {
-        let (key, value) = (change.key(), change.value());
+        let key = change.key();
+        let value = change.value();
         if self.records.get(&key) != value.as_ref() {
             work.append(key.encode(&self.id), value.clone());
             self.apply(change, value);
@@ -150,7 +151,8 @@ impl ConsumerGroup {
         incomplete.extend(named.filter(|id| !self.members.contains_key(*id)).cloned());
         let newest = self.current.values().map(|current| current.epoch).fold(self.target_epoch.epoch, i32::max);
         if !incomplete.is_empty() || newest > self.epoch.epoch.min(self.target_epoch.epoch) {
-            (self.epoch.epoch, self.target_epoch.epoch) = (self.epoch.epoch.max(newest), newest);
+            self.epoch.epoch = self.epoch.epoch.max(newest);
+            self.target_epoch.epoch = newest;
             self.remove_members(&incomplete, work);
         }
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
@@ -178,7 +180,8 @@ impl ConsumerGroup {
     /// The resources that the members and their assignments use.
     pub(crate) fn usage(&self) -> Usage {
         let member_bytes = if self.has_members() { self.record_bytes } else { 0 };
-        let (members, consumer_groups) = (self.members.len(), usize::from(self.is_stored()));
+        let members = self.members.len();
+        let consumer_groups = usize::from(self.is_stored());
         Usage { members, member_bytes, record_bytes: self.record_bytes, consumer_groups, ..Usage::default() }
     }
 

@@ -93,7 +93,8 @@ pub(crate) fn member_of(request: &ConsumerHeartbeat, mut member: ConsumerMember)
     member.rack = request.rack.clone().or(member.rack);
     member.assignor = request.assignor.clone().or(member.assignor);
     member.rebalance_timeout_ms = request.rebalance_timeout.map_or(member.rebalance_timeout_ms, super::millis);
-    (member.client_id, member.client_host) = (request.client_id.clone(), request.client_host.clone());
+    member.client_id = request.client_id.clone();
+    member.client_host = request.client_host.clone();
     member.classic = None;
     if let Some(topics) = &request.topics {
         member.subscription.names = Arc::new(topics.iter().cloned().collect());

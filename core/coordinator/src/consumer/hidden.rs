@@ -141,7 +141,9 @@ impl ConsumerGroup {
         let equal = self.hidden.values().find(|other| other.hash == hash && *other.names == names);
         let names = equal.map_or_else(|| Arc::new(names), |other| Arc::clone(&other.names));
         if let Some(known) = self.hidden.get_mut(id) {
-            (known.basis, known.names, known.hash) = (Some(basis), names, hash);
+            known.basis = Some(basis);
+            known.names = names;
+            known.hash = hash;
         }
         has_changed
     }

@@ -60,10 +60,13 @@ impl ConsumerGroup {
         if self.members.contains_key(new) {
             self.remove_members(std::slice::from_ref(new), work);
         }
-        let (member, target) = (self.members.get(old).cloned(), self.targets.get(old).cloned());
+        let member = self.members.get(old).cloned();
+        let target = self.targets.get(old).cloned();
         let mut current = self.current.get(old).cloned().unwrap_or_default();
         // The new process has no epoch yet, and has never consumed the partitions that the old one had to give up.
-        (current.epoch, current.previous_epoch, current.progress) = (0, 0, Progress::Stable);
+        current.epoch = 0;
+        current.previous_epoch = 0;
+        current.progress = Progress::Stable;
         current.revoking.clear();
         self.erase(old, work);
         self.write(Change::Member(new.clone(), member), work);

@@ -142,7 +142,8 @@ impl ConsumerGroup {
     /// Returns the assignor's input without the members. Its topic lists are the names of each subscription, followed
     /// by the visible matches for each distinct [`MatchesKey`].
     fn subscribed_topics(&self, catalog: &dyn Catalog) -> AssignorInput<'_> {
-        let (patterns, keys) = (self.used_patterns(), self.matches_keys());
+        let patterns = self.used_patterns();
+        let keys = self.matches_keys();
         let mut problem = AssignorInput { lists: self.subscriptions.len() + keys.len(), ..AssignorInput::default() };
         let mut add = |list: usize, name: &Arc<str>| {
             let Some((id, partitions)) = catalog.public_topic(name) else { return };

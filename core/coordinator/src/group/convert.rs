@@ -97,7 +97,8 @@ impl Group {
         }
         let members = self.members.values().map(|member| (member.to_value(None), member.protocols.clone()));
         let members: Vec<_> = members.collect();
-        let (principal, host) = (request.principal.as_ref(), &*request.client_host);
+        let principal = request.principal.as_ref();
+        let host = &*request.client_host;
         if !members.iter().all(|member| may_describe_classic(principal, host, work.catalog, &named_topics(member))) {
             let why = "The group is a classic group whose members name a topic that the client may not describe.";
             return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, why));
@@ -166,7 +167,8 @@ impl Group {
             member.protocols = protocols;
             self.insert(member);
         }
-        (self.state, self.is_unassigned) = (crate::state::GroupState::Stable, true);
+        self.state = crate::state::GroupState::Stable;
+        self.is_unassigned = true;
         self.begin_sessions(usize::MAX, work);
     }
 }

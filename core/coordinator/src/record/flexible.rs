@@ -51,7 +51,8 @@ pub(crate) fn decode_tags<'a, T>(
         return Err(FormatError::UnknownVersion { schema, version });
     }
     reader.set_flexible();
-    let (value, mut tags) = (read(&mut reader)?, [None, None, None]);
+    let value = read(&mut reader)?;
+    let mut tags = [None, None, None];
     reader.tagged("tagged fields", |tag, field| {
         if let Some(slot) = tags.get_mut(tag as usize) {
             *slot = Some(field);

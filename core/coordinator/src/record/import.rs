@@ -33,7 +33,8 @@ impl Import {
     /// When the bytes are not an import.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         decode(bytes, "Import", |reader| {
-            let (epoch, kind) = (reader.int64("epoch")?.cast_unsigned(), reader.int8("kind")?);
+            let epoch = reader.int64("epoch")?.cast_unsigned();
+            let kind = reader.int8("kind")?;
             Ok(Self {
                 epoch,
                 is_share: kind & SHARE != 0,

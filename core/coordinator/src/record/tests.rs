@@ -165,7 +165,8 @@ proptest! {
         let bytes = value.encode();
         prop_assert_eq!(bytes.len(), value.encoded_len());
         if expire.is_some() {
-            (value.leader_epoch, value.mark) = (-1, None);
+            value.leader_epoch = -1;
+            value.mark = None;
         }
         prop_assert_eq!(OffsetValue::decode(&bytes), Ok(value));
     }

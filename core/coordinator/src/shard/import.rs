@@ -86,12 +86,15 @@ impl GroupShard {
         out: &mut Outcome,
     ) -> Result<ImportResult, ErrorCode> {
         let Import { epoch, is_share, is_restore, offsets } = import;
-        let (catalog, group) = (&*self.catalog, self.groups.get(id));
+        let catalog = &*self.catalog;
+        let group = self.groups.get(id);
         let is_of_other_kind = if group.is_some() { is_share } else { !is_share && self.is_share_group(id) };
         if offsets.is_empty() && !is_restore && is_of_other_kind {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let (mut kept, mut writes, mut gone) = (Vec::new(), Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut writes = Vec::new();
+        let mut gone = Vec::new();
         for (at, (offset, metadata)) in offsets {
             let has_partition =
                 |name: &Arc<str>| catalog.topic(name).is_some_and(|(_, count)| (0..count).contains(&at.partition));
@@ -137,7 +140,8 @@ impl GroupShard {
         // Imports need no room: a group without its offsets would skip or repeat records.
         self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone()));
         self.with_group(now, id, out, |group, work| {
-            let (commit_timestamp, mark) = (now.wall, imported_in.map(OffsetMark::Imported));
+            let commit_timestamp = now.wall;
+            let mark = imported_in.map(OffsetMark::Imported);
             for (topic, at, offset, metadata) in writes {
                 let value =
                     OffsetValue { offset, leader_epoch: -1, metadata, commit_timestamp, expire_timestamp: None, mark };

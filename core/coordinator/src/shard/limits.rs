@@ -87,7 +87,8 @@ impl GroupShard {
 
     /// The room that a `JoinGroup` needs among the members.
     pub(super) fn join_growth(&self, request: &JoinGroup) -> usize {
-        let (group, bytes) = (self.groups.get(&request.group), join_bytes(request));
+        let group = self.groups.get(&request.group);
+        let bytes = join_bytes(request);
         // The request replaces its sender if that rejoins, or the previous process of the same static member.
         match group.and_then(|group| group.predecessor(request)) {
             Some(earlier) => COPIES * bytes.saturating_sub(earlier.joined_bytes().max(SMALL_MEMBER)),
@@ -139,7 +140,8 @@ impl GroupShard {
     /// A group with members may also add partitions of its topics, because a refusal would fail its whole commit.
     fn check_offsets<'a>(&self, id: &str, new: impl Iterator<Item = (&'a str, i32, &'a str)>) -> Result<(), ErrorCode> {
         let group = self.groups.get(id);
-        let (mut bytes, mut last) = (if group.is_some() { 0 } else { GROUP_BYTES + id.len() }, None);
+        let mut bytes = if group.is_some() { 0 } else { GROUP_BYTES + id.len() };
+        let mut last = None;
         let running = group.filter(|group| group.has_members() && may_overdraw(&self.config.pools.stored));
         for (topic, partition, metadata) in new {
             let old = group.and_then(|group| group.metadata_len(topic, partition));

@@ -127,10 +127,13 @@ impl GroupShard {
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let before = group.usage();
-        let (first, was_consumer) = (out.records.len(), group.consumer().is_some());
-        let (config, catalog) = (&self.config, &*self.catalog);
+        let first = out.records.len();
+        let was_consumer = group.consumer().is_some();
+        let config = &self.config;
+        let catalog = &*self.catalog;
         let charges = config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
-        let (account, allowance) = (charges.members.account(), charges.allowance(before.offsets));
+        let account = charges.members.account();
+        let allowance = charges.allowance(before.offsets);
         let timers = &mut self.timers;
         let result = act(group, &mut GroupContext { now, config, catalog, account, allowance, timers, out });
         group.charge(charges);

@@ -31,7 +31,8 @@ impl GroupShard {
         self.fence_sender(now, &request, out);
         let response = match request {
             GroupRequest::OfClient { client, group, request } => {
-                let (named, pools) = (self.catalog.group_owner(&group), &mut self.config.pools);
+                let named = self.catalog.group_owner(&group);
+                let pools = &mut self.config.pools;
                 pools.creator =
                     is_charged_to_client([&pools.stored, &pools.members], &named, &client).then_some(client);
                 self.handle(now, token, *request, out);
@@ -216,7 +217,8 @@ impl GroupShard {
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             }
             for fetched in &mut topic.partitions {
-                (fetched.offset, fetched.error) = (-1, ErrorCode::UnstableOffsetCommit);
+                fetched.offset = -1;
+                fetched.error = ErrorCode::UnstableOffsetCommit;
             }
         }
         Ok(())

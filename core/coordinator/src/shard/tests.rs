@@ -91,7 +91,8 @@ impl Stage {
             0..=2 => self.join(group, member_id, instance_id, number),
             3 | 4 => {
                 let assignments = ids.iter().map(|id| (id.clone(), Bytes::from(number.to_string()))).collect();
-                let (protocol_type, protocol) = (None, None);
+                let protocol_type = None;
+                let protocol = None;
                 let sync =
                     SyncGroup { group, member_id, instance_id, generation, protocol_type, protocol, assignments };
                 self.request(GroupRequest::Sync(sync));
@@ -154,7 +155,8 @@ impl Stage {
         let generation = if member_id.is_empty() { -1 } else { generation };
         let partition = i32::from(number % 3);
         let commit_timestamp = number.is_multiple_of(5).then_some(self.now.wall - 1_000);
-        let (offset, metadata) = (i64::from(number), "m".into());
+        let offset = i64::from(number);
+        let metadata = "m".into();
         let offset = CommitOffset { partition, offset, leader_epoch: 1, metadata, commit_timestamp };
         self.request(GroupRequest::Commit(CommitOffsets {
             group,

@@ -97,8 +97,8 @@ impl GroupShard {
             let refused = commit.topics.into_iter().map(|topic| refuse_topic(topic, error));
             return out.reply(token, GroupResponse::Commit(refused.collect()));
         }
-        let (id, write) =
-            (commit.group.clone(), self.transactions.finished + self.transactions.pending.len() as u64 + 1);
+        let id = commit.group.clone();
+        let write = self.transactions.finished + self.transactions.pending.len() as u64 + 1;
         self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone()));
         let (results, records) = self
             .with_group(now, &id, out, |group, work| group.stage_commit(commit, producer.id, write, work))
@@ -115,7 +115,8 @@ impl GroupShard {
 
     /// Checks that the offsets fit into one batch, and that there is room to stage them.
     fn check_staging(&self, commit: &CommitOffsets) -> Result<(), ErrorCode> {
-        let (mut batch, mut staged) = (0, 0);
+        let mut batch = 0;
+        let mut staged = 0;
         for topic in &commit.topics {
             for offset in &topic.partitions {
                 batch += RECORD_FRAME_BYTES + commit.group.len() + topic.name.len() + offset.metadata.len();

@@ -155,11 +155,13 @@ impl Delivery {
 
     /// Selects free jobs of a queue. Suspects come only with other suspects, but hold up no job behind them.
     fn take_jobs(&self, offer: &Offer, demand: &mut FetchLimit) -> Vec<RecordRun> {
-        let (mut taken, limit) = (Self::default(), demand.delivery_limit);
+        let mut taken = Self::default();
+        let limit = demand.delivery_limit;
         let mut has_suspects = demand.has_records.then_some(false);
         for batch in &offer.batches {
             for run in self.overlapping(batch).filter(|run| run.is_free()) {
-                let (suspect, is_alone) = (is_suspect(run.count, limit), is_last(run, limit));
+                let suspect = is_suspect(run.count, limit);
+                let is_alone = is_last(run, limit);
                 let must_wait = is_alone && (has_suspects.is_some() || demand.holds_suspects);
                 if demand.wanted <= 0 || must_wait || has_suspects == Some(!suspect) {
                     continue;
@@ -168,7 +170,8 @@ impl Delivery {
                 let places = if is_alone { demand.wanted } else { weight(run.count, limit) };
                 let size = (demand.wanted / places).max(1).min(run.len());
                 taken.push(run.part(run.first, run.first + size - 1));
-                (demand.wanted, has_suspects) = (demand.wanted - size * places, Some(suspect));
+                demand.wanted = demand.wanted - size * places;
+                has_suspects = Some(suspect);
             }
         }
         if has_suspects == Some(true) {
@@ -186,10 +189,13 @@ impl Delivery {
         demand: &mut FetchLimit,
         room: Option<i64>,
     ) -> Vec<RecordRun> {
-        let (mut taken, admits) = (Self::default(), room.is_some());
-        let (mut room, mut reached) = (room.unwrap_or(0), offer.to);
+        let mut taken = Self::default();
+        let admits = room.is_some();
+        let mut room = room.unwrap_or(0);
+        let mut reached = offer.to;
         for batch in &offer.batches {
-            let (first, last) = (*batch.start(), *batch.end());
+            let first = *batch.start();
+            let last = *batch.end();
             if demand.wanted <= 0 {
                 reached = first;
                 break;
@@ -212,7 +218,8 @@ impl Delivery {
                 taken.push(run.clone());
                 self.pass(run.last + 1);
                 self.runs.push(run);
-                (room, demand.wanted) = (room - fresh, demand.wanted - fresh);
+                room = room - fresh;
+                demand.wanted = demand.wanted - fresh;
             }
             if fresh < size || last >= end {
                 reached = first;

@@ -42,7 +42,8 @@ impl ShareGroup {
     /// Keeps room for the unread jobs of `query`, so that no other queue is offered it. Returns all room that is kept
     /// for their topic. This writes no record.
     fn promise(&mut self, query: &BacklogQuery, work: &mut ShareContext<'_, '_>) -> usize {
-        let ([jobs, from, to], at) = (query.unread, query.partition);
+        let [jobs, from, to] = query.unread;
+        let at = query.partition;
         if let Some(delivery) = self.partitions.get_mut(&at).filter(|it| jobs > 0 || it.queue.promised.0 > 0) {
             let offsets = to.saturating_sub(from.max(delivery.next)).clamp(0, i64::from(i32::MAX));
             let wanted = usize::try_from(Backlog::delay_bytes(jobs.clamp(0, offsets), offsets, true)).unwrap_or(0);
@@ -66,13 +67,15 @@ impl ShareGroups {
         let at = query.partition;
         let found = self.groups.get(id).and_then(|group| Some((group, group.partitions.get(&at)?)));
         let Some((group, delivery)) = found else { return Backlog { delay_room, ..Backlog::default() } };
-        let (known, offset) = (&delivery.leader, group.offset(Some(at.topic), at.partition));
+        let known = &delivery.leader;
+        let offset = group.offset(Some(at.topic), at.partition);
         let end = if (known.epoch, known.process) == (query.leader_epoch, Some(query.process)) {
             Offset::MAX
         } else {
             known.common_end(query.leader_epoch, &query.epochs, &query.nonces)
         };
-        let (start, next) = (offset.start.min(end), delivery.next.min(end));
+        let start = offset.start.min(end);
+        let next = delivery.next.min(end);
         Backlog { start, next, between: (delivery.next - offset.finished).min(next - start), delay_room }
     }
 }
@@ -135,7 +138,8 @@ impl Backlog {
     /// When the bytes are something else.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         decode(bytes, "Backlog", |reader| {
-            let (start, next) = (reader.int64("start")?, reader.int64("next")?);
+            let start = reader.int64("start")?;
+            let next = reader.int64("next")?;
             Ok(Self { start, next, between: reader.int64("between")?, delay_room: reader.int64("delayRoom")? })
         })
     }

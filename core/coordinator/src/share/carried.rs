@@ -61,13 +61,19 @@ fn span_of_parked(job: &ParkedJob) -> Span {
 
 /// Sorts the jobs of `state` into runs and pages. Also returns the offset up to which they fit.
 fn unpack(state: &Deliveries, rules: &Rules) -> (Vec<RecordRun>, BTreeMap<i64, Page>, Offset) {
-    let (mut runs, mut pages, mut in_flight) = (Vec::new(), BTreeMap::<i64, Page>::new(), 0);
+    let mut runs = Vec::new();
+    let mut pages = BTreeMap::<i64, Page>::new();
+    let mut in_flight = 0;
     let longest = rules.settings.max_backoff.max(rules.settings.backoff).max(rules.settings.lock_duration);
     for span in &state.spans {
-        let (offset, count, due, key) = (span.offsets.start, span.count, span.due, span.key);
+        let offset = span.offsets.start;
+        let count = span.count;
+        let due = span.due;
+        let key = span.key;
         // Without a dead-letter topic here, a job is delivered again rather than dropped.
         let cause = [Cause::Rejected, Cause::Exhausted].into_iter().find(|cause| hold_of(*cause) == span.hold);
-        let (cause, retries) = (cause.filter(|_| rules.settings.has_dead_letters), span.hold == Hold::Backoff);
+        let cause = cause.filter(|_| rules.settings.has_dead_letters);
+        let retries = span.hold == Hold::Backoff;
         match span.place {
             Place::Flight => {
                 in_flight += span.offsets.end - offset;
@@ -127,7 +133,8 @@ impl Delivery {
 
     /// Changes only the pages that differ, since a link brings the whole state every few seconds.
     fn replace_pages(&mut self, mut pages: BTreeMap<i64, Page>) {
-        let (delayed, parked) = (&mut self.queue.delayed, &mut self.queue.parked);
+        let delayed = &mut self.queue.delayed;
+        let parked = &mut self.queue.parked;
         let offsets = delayed.jobs().map(|job| job.offset).chain(parked.within(0..=Offset::MAX).map(|job| job.offset));
         for number in offsets.map(|offset| offset / PAGE).chain(parked.surplus.pages().map(|(number, _)| number)) {
             pages.entry(number).or_default();
@@ -136,7 +143,8 @@ impl Delivery {
             if delayed.page(number).unwrap_or_default() != page.delayed.as_slice() {
                 delayed.change(number, |jobs| *jobs = page.delayed);
             }
-            let (stored, (bits, due)) = (parked.encode(number), page.surplus.unwrap_or_default());
+            let stored = parked.encode(number);
+            let (bits, due) = page.surplus.unwrap_or_default();
             parked.change(number, |jobs| *jobs = page.parked);
             parked.surplus.set(number, bits, due);
             if parked.encode(number) != stored {
@@ -151,13 +159,18 @@ impl ShareGroup {
     pub(super) fn install(&mut self, at: TopicPartition, state: &Deliveries, work: &mut ShareContext<'_, '_>) {
         let Some(mut delivery) = self.partitions.remove(&at) else { return };
         let (runs, pages, next) = unpack(state, &work.rules());
-        (delivery.runs, delivery.next, delivery.has_changed) = (runs, next, true);
+        delivery.runs = runs;
+        delivery.next = next;
+        delivery.has_changed = true;
         if state.first_partitions > 0 {
             delivery.first_partitions = state.first_partitions;
         }
         // The keys are learned anew, as by a new coordinator.
         let queue = &mut delivery.queue;
-        (queue.keys, queue.lacks_memory, queue.backoffs, queue.log_start) = (None, None, None, 0);
+        queue.keys = None;
+        queue.lacks_memory = None;
+        queue.backoffs = None;
+        queue.log_start = 0;
         queue.ended.contest(&(0..=Offset::MAX));
         queue.delayed.set_ordered(false);
         delivery.replace_pages(pages);

@@ -137,7 +137,8 @@ impl ShareGroup {
     /// Replaces a partition's state, but not its pages. A state without stored bytes stands for none.
     fn replay_state(&mut self, partition: TopicPartition, mut delivery: Delivery) {
         let old = self.partitions.remove(&partition).unwrap_or_default().queue;
-        (delivery.queue.delayed, delivery.queue.parked) = (old.delayed, old.parked);
+        delivery.queue.delayed = old.delayed;
+        delivery.queue.parked = old.parked;
         self.partitions.insert(partition, delivery);
     }
 
@@ -148,15 +149,18 @@ impl ShareGroup {
     }
 
     fn loaded(&mut self, work: &mut ShareContext<'_, '_>) {
-        let (now, settings) = (work.env.now.instant, work.settings);
+        let now = work.env.now.instant;
+        let settings = work.settings;
         self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.finished() < delivery.next);
         work.usage.members += self.members.len();
         for (id, member) in &mut self.members {
-            (member.epoch, member.last_beat) = (self.epoch, Some(now));
+            member.epoch = self.epoch;
+            member.last_beat = Some(now);
             work.usage.bytes += member_memory(&self.id, id, &member.value);
             work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), now.after(settings.session_timeout));
         }
-        let (until, rules) = (now.after(settings.lock_duration), work.rules());
+        let until = now.after(settings.lock_duration);
+        let rules = work.rules();
         for (partition, delivery) in &mut self.partitions {
             delivery.queue.charged = 0;
             if delivery.first_partitions == 0 {
@@ -245,10 +249,14 @@ impl ShareGroup {
             return false;
         }
         let delivery = self.partitions.entry(partition).or_default();
-        (delivery.queue.keys, delivery.queue.lacks_memory) = (None, None);
+        delivery.queue.keys = None;
+        delivery.queue.lacks_memory = None;
         delivery.truncate(0);
-        (delivery.next, delivery.queue.lost, delivery.has_changed) = (next, 0, true);
-        (delivery.leader, delivery.known_at) = (leader, work.env.catalog.version().max(delivery.known_at));
+        delivery.next = next;
+        delivery.queue.lost = 0;
+        delivery.has_changed = true;
+        delivery.leader = leader;
+        delivery.known_at = work.env.catalog.version().max(delivery.known_at);
         delivery.first_partitions =
             first_partitions.unwrap_or_else(|| partition_count(work.env.catalog, partition.topic));
         true
@@ -273,7 +281,8 @@ impl ShareGroup {
             return;
         }
         let value = delivery.encode();
-        (delivery.stored_bytes, delivery.has_changed) = (self.id.len() + value.len(), false);
+        delivery.stored_bytes = self.id.len() + value.len();
+        delivery.has_changed = false;
         write_state(&self.id, partition, delivery, Some(value), work);
         self.set_timer(partition, work);
         self.wake(partition, work);
@@ -317,9 +326,11 @@ fn write_state(
     value: Option<Bytes>,
     work: &mut ShareContext<'_, '_>,
 ) {
-    let (out, pages) = (&mut *work.env.out, take_changed_pages(delivery));
+    let out = &mut *work.env.out;
+    let pages = take_changed_pages(delivery);
     let parked = &mut delivery.queue.parked;
-    let (moved, changed) = (std::mem::take(&mut parked.moved), std::mem::take(&mut parked.changed));
+    let moved = std::mem::take(&mut parked.moved);
+    let changed = std::mem::take(&mut parked.changed);
     let page = |number: &i64| Record {
         key: ShareKey::Parked(partition, *number).encode(group),
         value: parked.encode(*number),

@@ -111,7 +111,8 @@ impl ShareCall {
     /// When the bytes are not a call, or its offsets are out of order.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (mut call, [mut tag, mut queues, mut nonces]) = decode_tags(bytes, "ShareCall", |reader| {
-            let (kind, member) = (reader.int8("kind")?, reader.string("member")?);
+            let kind = reader.int8("kind")?;
+            let member = reader.string("member")?;
             match kind {
                 _ if member.len() > MAX_SHARE_MEMBER_ID => Err(FormatError::Truncated { field: "member" }),
                 EXCHANGE | CLOSING_EXCHANGE | RENEWING_EXCHANGE | CLOSING_RENEWING_EXCHANGE => Ok(Self::Exchange {
@@ -138,9 +139,12 @@ impl ShareCall {
         })?;
         if let (Self::Exchange { origin, is_exact, partitions, .. }, Some(reader)) = (&mut call, &mut tag) {
             let mut number = |field| reader.int64(field).map(i64::cast_unsigned);
-            let (process, connection, response) = (number("process")?, number("connection")?, number("response")?);
+            let process = number("process")?;
+            let connection = number("connection")?;
+            let response = number("response")?;
             let flags = reader.int8("flags")?;
-            let (is_repeat, is_cut) = (flags & REPEAT != 0, flags & CUT != 0);
+            let is_repeat = flags & REPEAT != 0;
+            let is_cut = flags & CUT != 0;
             *origin = Some(ShareOrigin { process, connection, response, is_repeat, is_cut });
             *is_exact = flags & EXACT != 0;
             for partition in partitions {
@@ -193,8 +197,10 @@ fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
 }
 
 fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatError> {
-    let (partition, leader_epoch) = (read_partition(reader)?, reader.int32("leaderEpoch")?);
-    let (log_start, mut end) = (reader.int64("logStart")?, 0);
+    let partition = read_partition(reader)?;
+    let leader_epoch = reader.int32("leaderEpoch")?;
+    let log_start = reader.int64("logStart")?;
+    let mut end = 0;
     let acknowledgements = read_all(reader, 17, "acknowledgements", |reader| {
         let offsets = read_offsets(reader, &mut end)?;
         let ack = match reader.int8("verdict")? {
@@ -206,12 +212,15 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
         Ok(Acknowledgement { offsets, ack })
     })?;
     let initial = Some(reader.int64("initial")?).filter(|initial| *initial >= 0);
-    let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
+    let from = reader.int64("from")?;
+    let mut end = 0;
+    let mut offer = None;
     if from >= 0 {
         let batches = read_all(reader, 16, "batches", |reader| read_offsets(reader, &mut end))?;
         offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end), planned: None });
     }
-    let (epochs, nonces) = (Vec::new(), Vec::new());
+    let epochs = Vec::new();
+    let nonces = Vec::new();
     Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs, nonces })
 }
 
@@ -242,7 +251,8 @@ fn read_queue(reader: &mut Reader<'_>, exchange: &mut PartitionExchange) -> Resu
     }
     let has_keys = reader.int8("hasKeys")?;
     if has_keys >= 0 {
-        let (inspected_from, unread) = (reader.int64("inspectedFrom")?, read_ranges(reader)?);
+        let inspected_from = reader.int64("inspectedFrom")?;
+        let unread = read_ranges(reader)?;
         let jobs = read_all(reader, 24, "jobs", |reader| {
             Ok(Job {
                 offset: reader.int64("offset")?,
@@ -317,8 +327,11 @@ fn read_plan(reader: &mut Reader<'_>) -> Result<Option<ReadPlan>, FormatError> {
     if flags < 0 {
         return Ok(None);
     }
-    let (inspect_from, ranges) = (reader.int64("inspectFrom")?, read_ranges(reader)?);
-    let (needs_keys, awaits_member, wait_exponent) = (flags & 1 != 0, flags & 8 != 0, flags.cast_unsigned() >> 4);
+    let inspect_from = reader.int64("inspectFrom")?;
+    let ranges = read_ranges(reader)?;
+    let needs_keys = flags & 1 != 0;
+    let awaits_member = flags & 8 != 0;
+    let wait_exponent = flags.cast_unsigned() >> 4;
     Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member, wait_exponent }))
 }
 
@@ -339,7 +352,8 @@ impl JobCounts {
             }
             writer.first_tag(|writer| {
                 for it in all {
-                    let (due, run) = (it.first_due.unwrap_or(-1), it.longest_run.as_millis().try_into().unwrap_or(0));
+                    let due = it.first_due.unwrap_or(-1);
+                    let run = it.longest_run.as_millis().try_into().unwrap_or(0);
                     for number in [it.start, due, it.workers, it.idle_workers, run, it.expired_locks, it.lost] {
                         writer.int64(number);
                     }
@@ -354,13 +368,16 @@ impl JobCounts {
     /// When the bytes are something else.
     pub fn decode(bytes: &[u8]) -> Result<Vec<Self>, FormatError> {
         let one = |reader: &mut Reader<'_>| {
-            let (partition, mut numbers) = (read_partition(reader)?, [0; 8]);
+            let partition = read_partition(reader)?;
+            let mut numbers = [0; 8];
             for number in &mut numbers {
                 *number = reader.int64("count")?;
             }
-            let ([next, free, blocked, delayed, running, retrying, dead, due], flags) =
-                (numbers, reader.int8("flags")?);
-            let (next_due, is_full, room) = ((due >= 0).then_some(due), flags & 1 != 0, room_of(flags));
+            let [next, free, blocked, delayed, running, retrying, dead, due] = numbers;
+            let flags = reader.int8("flags")?;
+            let next_due = (due >= 0).then_some(due);
+            let is_full = flags & 1 != 0;
+            let room = room_of(flags);
             let problem = reader.nullable_string("problem")?.map(Into::into);
             Ok(Self {
                 partition,
@@ -390,9 +407,11 @@ impl JobCounts {
         for it in &mut all {
             it.start = reader.int64("start")?;
             it.first_due = Some(reader.int64("firstDue")?).filter(|offset| *offset >= 0);
-            (it.workers, it.idle_workers) = (reader.int64("workers")?, reader.int64("idleWorkers")?);
+            it.workers = reader.int64("workers")?;
+            it.idle_workers = reader.int64("idleWorkers")?;
             it.longest_run = Duration::from_millis(reader.int64("longestRun")?.unsigned_abs());
-            (it.expired_locks, it.lost) = (reader.int64("expiredLocks")?, reader.int64("lost")?);
+            it.expired_locks = reader.int64("expiredLocks")?;
+            it.lost = reader.int64("lost")?;
         }
         Ok(all)
     }
@@ -423,7 +442,8 @@ fn write_offsets(writer: &mut Writer, offsets: &RangeInclusive<Offset>) {
 
 /// Reads the next range of an ascending list. `end` is the offset after the previous range, and is advanced.
 fn read_offsets(reader: &mut Reader<'_>, end: &mut Offset) -> Result<RangeInclusive<Offset>, FormatError> {
-    let (first, last) = (reader.int64("first")?, reader.int64("last")?);
+    let first = reader.int64("first")?;
+    let last = reader.int64("last")?;
     let after = last.checked_add(1).filter(|_| *end <= first && first <= last);
     *end = after.ok_or(FormatError::Truncated { field: "offsets" })?;
     Ok(first..=last)

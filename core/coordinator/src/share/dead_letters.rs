@@ -307,7 +307,8 @@ impl DeadLetterCall {
     /// When the bytes are not a call.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let job = |reader: &mut Reader<'_>| {
-            let (offset, count) = (reader.int64("offset")?, reader.int16("count")?);
+            let offset = reader.int64("offset")?;
+            let count = reader.int16("count")?;
             Ok(DeadJob {
                 offset,
                 count,
@@ -346,7 +347,8 @@ impl DeadLetters {
         decode(bytes, "Letters", |reader| {
             let mut dead_letters = Self { batch: None, problem: reader.nullable_string("problem")?.map(Arc::from) };
             if reader.int8("hasBatch")? != 0 {
-                let (target, batch) = (read_partition(reader)?, reader.bytes("batch")?);
+                let target = read_partition(reader)?;
+                let batch = reader.bytes("batch")?;
                 let offsets: Vec<Offset> = read_all(reader, 8, "offsets", |reader| reader.int64("offset"))?;
                 if !offsets.is_sorted_by(|one, next| one < next) {
                     return Err(FormatError::Truncated { field: "offsets" });

@@ -226,10 +226,12 @@ impl DelayedRecords {
         let changed = std::mem::take(&mut self.changed);
         let numbers: Vec<i64> =
             self.pages.keys().copied().filter(|number| is_ordered || self.own_times.contains_key(number)).collect();
-        (self.followers, self.follower_count) = (BTreeMap::new(), 0);
+        self.followers = BTreeMap::new();
+        self.follower_count = 0;
         let mut last: BTreeMap<u64, (Offset, Timestamp)> = BTreeMap::new();
         for number in numbers {
-            let (mut jobs, mut times) = (self.page(number).unwrap_or_default().to_vec(), Vec::new());
+            let mut jobs = self.page(number).unwrap_or_default().to_vec();
+            let mut times = Vec::new();
             for job in &mut jobs {
                 job.due = self.own_time(job);
                 if let Some(&(_, due)) = last.get(&job.key).filter(|(_, due)| *due >= job.due) {

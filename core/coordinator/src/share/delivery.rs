@@ -195,8 +195,10 @@ impl Delivery {
         self.queue.parked.remove_surplus(&(end..=Offset::MAX));
         self.queue.ended.truncate(end);
         self.queue.promised.0 = 0;
-        (self.queue.truncated_to, self.has_changed) = (Some(end), true);
-        (self.next, self.queue.log_start) = (self.next.min(end), self.queue.log_start.min(end));
+        self.queue.truncated_to = Some(end);
+        self.has_changed = true;
+        self.next = self.next.min(end);
+        self.queue.log_start = self.queue.log_start.min(end);
     }
 
     /// Adds runs between the others.
@@ -223,7 +225,8 @@ impl Delivery {
     }
 
     pub(super) fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &RecordRun> {
-        let (from, last) = (self.runs.partition_point(|run| run.last < *offsets.start()), *offsets.end());
+        let from = self.runs.partition_point(|run| run.last < *offsets.start());
+        let last = *offsets.end();
         self.runs.iter().skip(from).take_while(move |run| run.first <= last)
     }
 
@@ -246,9 +249,11 @@ impl Delivery {
         if spans.is_empty() {
             return;
         }
-        let (old, mut finished) = (std::mem::take(&mut self.runs), Vec::new());
+        let old = std::mem::take(&mut self.runs);
+        let mut finished = Vec::new();
         for run in &old {
-            let (mut rest, from) = (run.first, spans.partition_point(|span| *span.end() < run.first));
+            let mut rest = run.first;
+            let from = spans.partition_point(|span| *span.end() < run.first);
             for (at, span) in spans.iter().enumerate().skip(from).take_while(|(_, span)| *span.start() <= run.last) {
                 let part = run.part(*span.start(), *span.end());
                 if rest < part.first {

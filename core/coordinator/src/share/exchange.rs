@@ -153,10 +153,13 @@ impl ShareGroup {
         mut demand: FetchLimit,
         work: &mut ShareContext<'_, '_>,
     ) -> ShareAnswer {
-        let (lock, limit) = (demand.lock.clone(), demand.delivery_limit);
+        let lock = demand.lock.clone();
+        let limit = demand.delivery_limit;
         let is_member = self.is_worker(&lock.owner, work.settings.is_queue);
-        let (is_queue, now) = (work.settings.is_queue, work.env.now.instant);
-        let (is_paced, is_cut) = (is_queue && demand.wanted > 0, origin.is_some_and(|origin| origin.is_cut));
+        let is_queue = work.settings.is_queue;
+        let now = work.env.now.instant;
+        let is_paced = is_queue && demand.wanted > 0;
+        let is_cut = origin.is_some_and(|origin| origin.is_cut);
         if is_queue {
             self.measure(&lock.owner, requests, &work.rules());
         }
@@ -223,7 +226,8 @@ impl ShareGroup {
         work: &mut ShareContext<'_, '_>,
     ) -> (ErrorCode, Option<SharePosition>) {
         let lock = &demand.lock;
-        let (partition, has_acks) = (request.partition, !request.acknowledgements.is_empty());
+        let partition = request.partition;
+        let has_acks = !request.acknowledgements.is_empty();
         if request.is_relayed() {
             let error = self.partitions.get_mut(&partition).zip(origin).map(|(delivery, origin)| {
                 let rules = delivery.configure(work.rules());
@@ -231,7 +235,8 @@ impl ShareGroup {
             });
             return (error.unwrap_or(ErrorCode::NotLeaderOrFollower), Some(SharePosition::Fenced));
         }
-        let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
+        let mut position = SharePosition::Blocked;
+        let mut error = ErrorCode::None;
         if self.is_worker(&lock.owner, work.settings.is_queue) && !self.partitions.contains_key(&partition) {
             let catalog = work.env.catalog;
             let may_begin = catalog.topic_name(partition.topic).is_some_and(|name| !catalog.awaits_offsets(&name));

@@ -42,7 +42,9 @@ impl Delivery {
         process: Option<u64>,
         rules: &Rules,
     ) -> Result<(), SharePosition> {
-        let (epoch, known, now) = (request.leader_epoch, &mut self.leader, rules.now.instant);
+        let epoch = request.leader_epoch;
+        let known = &mut self.leader;
+        let now = rules.now.instant;
         if !known.has_replaced(epoch) {
             known.fences_since = None;
         } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE_PERIOD) {
@@ -59,11 +61,13 @@ impl Delivery {
             }
             let end = known.common_end(epoch, &request.epochs, &request.nonces).max(request.log_start).max(0);
             if end < self.next {
-                let (partition, from) = (request.partition, self.next);
+                let partition = request.partition;
+                let from = self.next;
                 tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
                 self.truncate(end);
             }
-            let (epochs, nonces) = (newest(&request.epochs), newest(&request.nonces));
+            let epochs = newest(&request.epochs);
+            let nonces = newest(&request.nonces);
             self.replace_leader(Leader { epoch, process, epochs, nonces, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
@@ -105,6 +109,7 @@ impl Delivery {
         } else if is_other {
             self.take_back(|_| true, |lock| rules.awaits_lost_workers().then(|| rules.hold_until(lock.until)));
         }
-        (self.leader, self.has_changed) = (leader, true);
+        self.leader = leader;
+        self.has_changed = true;
     }
 }

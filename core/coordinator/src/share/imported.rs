@@ -79,7 +79,8 @@ impl ShareGroups {
         let topic = |(topic, numbers): (TopicId, Vec<i32>)| {
             let row = |partition: i32| {
                 let state = group.partitions.get(&TopicPartition::new(topic, partition))?.export();
-                let (offset, metadata) = (state.start(), state.encode().into());
+                let offset = state.start();
+                let metadata = state.encode().into();
                 Some(FetchedOffset { partition, offset, leader_epoch: -1, metadata, error: ErrorCode::None })
             };
             let name = catalog.topic_name(topic)?;

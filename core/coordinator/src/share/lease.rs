@@ -114,7 +114,8 @@ impl Lock {
 
     /// The end of a holder's lock whose time begins now; `None` for the lock of a member.
     pub(super) fn holder_end(&self, rules: &Rules) -> Option<Instant> {
-        let (millis, settings) = (ttl_ms(&self.owner)?, &rules.settings);
+        let millis = ttl_ms(&self.owner)?;
+        let settings = &rules.settings;
         if self.response.is_none() {
             return Some(rules.now.instant.after(UNCONFIRMED));
         }
@@ -128,7 +129,9 @@ impl FetchLimit {
     /// Lets a holder acquire all that it asks for. Its delivery counts only once it is confirmed (queues Q18).
     #[mutation(CountUnconfirmedJob)]
     pub(super) fn grant_to_holder(&mut self, now: Instant) {
-        (self.granted, self.lock.until, self.lock.response) = (self.wanted, now.after(UNCONFIRMED), None);
+        self.granted = self.wanted;
+        self.lock.until = now.after(UNCONFIRMED);
+        self.lock.response = None;
     }
 }
 
@@ -148,7 +151,8 @@ impl Delivery {
     /// Returns the expired lock of `holder` if nobody has got its job since (queues Q12), and brings that job into
     /// flight. With order by key, a worker must have ended the job by then.
     fn reclaim(&mut self, holder: &str, offset: Offset, rules: &Rules) -> Option<Lock> {
-        let (offsets, mut lapsed) = (offset..=offset, self.queue.ended.lapsed.iter());
+        let offsets = offset..=offset;
+        let mut lapsed = self.queue.ended.lapsed.iter();
         let lock = lapsed.find(|(span, lock)| span.contains(&offset) && &*lock.owner == holder)?.1.clone();
         if rules.settings.is_ordered || !lock.is_confirmed() || lock.holder_end(rules)? <= rules.now.instant {
             return None;
@@ -166,9 +170,11 @@ impl Delivery {
 
     /// Applies a call to one job. Returns the time for which it stays locked, or `None` if the holder has lost it.
     fn apply(&mut self, call: &LeaseCall, offset: Offset, rules: &Rules) -> Option<Duration> {
-        let (offsets, now) = (offset..=offset, rules.now.instant);
+        let offsets = offset..=offset;
+        let now = rules.now.instant;
         let own = self.overlapping(&offsets).find_map(|run| run.lock.clone()).filter(|lock| lock.owner == call.holder);
-        let (ended, receipt) = (&self.queue.ended, Job::hash(Some(format!("{} {offset}", call.holder).as_bytes())));
+        let ended = &self.queue.ended;
+        let receipt = Job::hash(Some(format!("{} {offset}", call.holder).as_bytes()));
         let ack = match call.step {
             // A finished job may be dead or purged, so only a known acceptance is confirmed again.
             LeaseStep::Accept if own.is_none() && ended.lapsed_at(&offsets).all(|lock| lock.owner != call.holder) => {

@@ -152,7 +152,8 @@ impl Lock {
             // No response has this number, so the job never counts as unsent.
             self.response = caller.connection().map(|connection| Response { connection, number: u64::MAX });
         }
-        (self.until, self.custody.session) = (caller.until, Session::Open);
+        self.until = caller.until;
+        self.custody.session = Session::Open;
         self
     }
 
@@ -278,7 +279,8 @@ impl Delivery {
     /// Finishes the jobs that `member` accepts after its lock has ended (queues Q12).
     #[mutation(RefuseLateAcceptance)]
     pub(super) fn accept_late(&mut self, member: &str, all: &[Acknowledgement]) {
-        let (start, mut spans) = (self.start(), Vec::new());
+        let start = self.start();
+        let mut spans = Vec::new();
         self.queue.ended.lapsed.retain(|(span, _)| *span.end() >= start);
         for (span, _) in self.queue.ended.lapsed.iter().filter(|(_, lock)| &*lock.owner == member) {
             let near = all.iter().skip(all.partition_point(|one| one.offsets.end() < span.start()));
@@ -295,12 +297,15 @@ impl Delivery {
         if LeaseCall::is_holder(&caller.owner) {
             return self.note_take(&caller.owner, rules.now.instant);
         }
-        let (now, mut has_changed) = (rules.now.instant, false);
+        let now = rules.now.instant;
+        let mut has_changed = false;
         for lock in self.locks_mut().filter(|lock| lock.owner == caller.owner) {
             if lock.connection() == caller.connection() {
-                (lock.custody.seen, lock.custody.session) = (now, Session::Open);
+                lock.custody.seen = now;
+                lock.custody.session = Session::Open;
             } else if lock.custody.session != Session::Replaced {
-                (lock.custody.session, has_changed) = (Session::Replaced, true);
+                lock.custody.session = Session::Replaced;
+                has_changed = true;
                 if rules.awaits_lost_workers() {
                     lock.until = caller.until;
                 } else if lock.response.is_none() && !lock.custody.has_moved {
@@ -313,9 +318,11 @@ impl Delivery {
 
     /// Ends the locks of a lost connection soon, unless their worker sends another heartbeat.
     pub(super) fn note_cut(&mut self, rules: &Rules, is_cut: impl Fn(&Lock) -> bool) {
-        let (now, mut has_changed) = (rules.now.instant, false);
+        let now = rules.now.instant;
+        let mut has_changed = false;
         for lock in self.locks_mut().filter(|lock| is_cut(lock) && lock.custody.session != Session::Replaced) {
-            (lock.custody.session, has_changed) = (Session::Cut(now), true);
+            lock.custody.session = Session::Cut(now);
+            has_changed = true;
             let pause = if now.since(lock.custody.seen) < IDLE_AFTER { Duration::ZERO } else { LONGEST_PAUSE };
             // The previous end may come before the next heartbeat.
             lock.until = now.after(rules.grace().max(pause));

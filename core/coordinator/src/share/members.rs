@@ -88,7 +88,8 @@ impl ShareGroup {
         }
         let mut value = old.filter(|_| request.epoch > 0).cloned().unwrap_or_default();
         value.rack = request.rack.clone().or(value.rack);
-        (value.client_id, value.client_host) = (request.client_id.clone(), request.client_host.clone());
+        value.client_id = request.client_id.clone();
+        value.client_host = request.client_host.clone();
         if let Some(topics) = &request.topics {
             value.topics = topics.iter().cloned().collect();
         }
@@ -104,7 +105,8 @@ impl ShareGroup {
         let session_end = work.env.now.instant.after(work.settings.session_timeout);
         work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), session_end);
         if let Some(member) = self.members.get_mut(id) {
-            (member.epoch, member.last_beat) = (self.epoch, Some(work.env.now.instant));
+            member.epoch = self.epoch;
+            member.last_beat = Some(work.env.now.instant);
         }
         // Clients send their subscription again after an error or a timeout, when they may have missed an assignment.
         let tells = request.epoch != self.epoch || request.topics.is_some();
@@ -118,7 +120,8 @@ impl ShareGroup {
 
     /// Checks that the group and its owner have room for a new or changed member.
     fn check_capacity(&self, id: &str, value: &MemberValue, work: &ShareContext<'_, '_>) -> Result<(), Refusal> {
-        let (config, bytes) = (work.env.config, member_bytes(&self.id, id, value));
+        let config = work.env.config;
+        let bytes = member_bytes(&self.id, id, value);
         let old_bytes = self.members.get(id).map(|member| member_memory(&self.id, id, &member.value));
         let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
         if bytes > config.max_record_bytes {

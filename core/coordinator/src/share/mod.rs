@@ -121,7 +121,8 @@ struct Wait {
 
 impl ShareGroups {
     pub(crate) fn new() -> Self {
-        let (usage, dead_letter_writer) = (Usage::default(), DeadLetterWriter::default());
+        let usage = Usage::default();
+        let dead_letter_writer = DeadLetterWriter::default();
         Self { groups: BTreeMap::new(), timers: Timers::new(), usage, dead_letter_writer }
     }
 

@@ -128,7 +128,8 @@ impl ShareGroup {
                 for run in delivery.overlapping(&one.offsets) {
                     let Some(lock) = run.lock.as_ref().filter(|lock| &*lock.owner == member) else { continue };
                     let jobs = run.part(*one.offsets.start(), *one.offsets.end()).len();
-                    (pace.done, pace.caution) = (pace.done + jobs, (pace.caution - jobs).max(0));
+                    pace.done = pace.done + jobs;
+                    pace.caution = (pace.caution - jobs).max(0);
                     pace.active_at = Some(now);
                     oldest = oldest.into_iter().chain(lock.custody.done.map(|done| (lock.custody.since, done))).min();
                 }
@@ -150,7 +151,8 @@ impl ShareGroup {
     /// order by key they stay, since their workers would run the jobs behind their successors.
     #[mutation(KeepStuckBuffer)]
     pub(super) fn reclaim_buffers(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
-        let (now, settings) = (work.env.now.instant, work.settings);
+        let now = work.env.now.instant;
+        let settings = work.settings;
         let Some(delivery) = self.partitions.get(&partition) else { return };
         let Some(idle_at) = delivery.queue.idle_at.filter(|at| now.since(*at) < IDLE_CALLS) else { return };
         let is_ordered = settings.is_ordered || delivery.queue.is_ordered;
@@ -214,11 +216,13 @@ impl ShareGroup {
         if LeaseCall::is_holder(&demand.lock.owner) {
             return demand.grant_to_holder(rules.now.instant);
         }
-        let (member, now) = (demand.lock.owner.clone(), rules.now.instant);
+        let member = demand.lock.owner.clone();
+        let now = rules.now.instant;
         let Some(pace) = self.members.get_mut(&member).map(|member| &mut member.pace) else { return };
         let runs = self.partitions.values().flat_map(|delivery| delivery.held_by(&member));
         let occupies = |run: &&RecordRun| run.lock.as_ref().is_some_and(|lock| lock.custody.occupies_worker(now));
-        let (held, quiet) = (runs.filter(occupies).map(RecordRun::len).sum::<i64>(), pace.quiet_for(now));
+        let held = runs.filter(occupies).map(RecordRun::len).sum::<i64>();
+        let quiet = pace.quiet_for(now);
         if quiet >= PACE_LIFETIME || now < self.slow_until {
             pace.allowance = 0;
         }
@@ -229,7 +233,8 @@ impl ShareGroup {
         demand.lock.custody.has_handler = pace.caution > 0 || pace.allowance <= rules.settings.concurrency;
         let is_starved = |at: &TopicPartition| self.partitions.get(at).is_some_and(|it| it.is_starved(now));
         pace.turn = pace.turn.filter(|(at, seen)| now.since(*seen) < HORIZON && is_starved(at));
-        (demand.granted, demand.turn) = (demand.wanted, pace.turn.map(|(at, _)| at));
+        demand.granted = demand.wanted;
+        demand.turn = pace.turn.map(|(at, _)| at);
         if held > 0 {
             let wait = quiet.max(pace.turnaround) / 8;
             demand.wait_exponent = u8::try_from((wait.as_millis() / 2).clamp(2, 128).ilog2()).unwrap_or(1);
@@ -262,7 +267,8 @@ impl ShareGroup {
             let Some(delivery) = self.partitions.get_mut(&request.partition) else { continue };
             let is_oldest = rival.is_none_or(|rival| delivery.queue.served_at <= rival);
             if !result.acquired.is_empty() {
-                (delivery.queue.served_at, pace.active_at) = (now, Some(now));
+                delivery.queue.served_at = now;
+                pace.active_at = Some(now);
             } else if demand.granted == 0 && is_oldest && delivery.is_starved(now) {
                 pace.turn = Some((request.partition, now));
             }

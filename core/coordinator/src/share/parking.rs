@@ -69,7 +69,8 @@ impl Delivery {
             while let Some(job) = parked_form(&run, self.queue.held_until)
                 .filter(|job| run.first <= run.last && self.may_park(job, rules))
             {
-                let (number, keys) = (run.first / PAGE, self.queue.keys.as_ref());
+                let number = run.first / PAGE;
+                let keys = self.queue.keys.as_ref();
                 let last = run.last.min(number * PAGE + (PAGE - 1));
                 let one = |offset| ParkedJob { offset, key: keys.map_or(Job::NO_KEY, |keys| keys.of(offset)), ..job };
                 self.queue.parked.change(number, |jobs| {
@@ -110,7 +111,8 @@ impl Delivery {
         if self.next_recall(rules).is_none_or(|due| due > rules.now.wall) {
             return;
         }
-        let (room, mut jobs) = (self.room(rules), Vec::new());
+        let room = self.room(rules);
+        let mut jobs = Vec::new();
         if self.is_turn_of_retries() {
             jobs = self.take_parked(Awaits::Retry, self.queue.portion.max(1).min(room), rules);
             self.queue.is_turn_of_new_jobs |= !jobs.is_empty();
@@ -128,7 +130,9 @@ impl Delivery {
 
     /// Removes due jobs until their weights have used up the `budget`. The page that is due longest comes first.
     fn take_parked(&mut self, awaits: Awaits, mut budget: i64, rules: &Rules) -> Vec<ParkedJob> {
-        let (parked, now, mut taken) = (&mut self.queue.parked, rules.now.wall, Vec::new());
+        let parked = &mut self.queue.parked;
+        let now = rules.now.wall;
+        let mut taken = Vec::new();
         while budget > 0 && parked.moved.len() < 2 * MAX_PAGES {
             let Some((_, number)) = parked.next(awaits).filter(|(due, _)| *due <= now) else { break };
             parked.change(number, |jobs| {
@@ -169,7 +173,8 @@ impl Delivery {
         let latest = |job: &ParkedJob| {
             rules.now.wall.saturating_add(Timestamp::try_from(pause(job.count).as_millis()).unwrap_or(Timestamp::MAX))
         };
-        let (parked, all) = (&mut self.queue.parked, 0..=Offset::MAX);
+        let parked = &mut self.queue.parked;
+        let all = 0..=Offset::MAX;
         let is_late = |job: &ParkedJob| job.due > latest(job);
         let pages = parked.edit(&all, is_late, |job| Some(ParkedJob { due: latest(&job), ..job }));
         parked.changed.extend(pages);

@@ -170,7 +170,8 @@ fn unknown_from(delivery: &Delivery) -> Offset {
 impl Delivery {
     /// Finds the loaded back-offs that may stand for locks. They have no mark, but the others are usually parked.
     pub(super) fn find_held_jobs(&mut self, rules: &Rules) {
-        let (lock, is_ordered) = (rules.settings.lock_duration, self.queue.is_ordered);
+        let lock = rules.settings.lock_duration;
+        let is_ordered = self.queue.is_ordered;
         let latest = rules.now.instant.after(lock);
         let may_shorten = rules.settings.is_queue && is_current(rules.version, self);
         for run in self.runs.iter_mut().filter(|_| is_ordered) {
@@ -188,14 +189,15 @@ impl Delivery {
         let wanted = (rules.settings.is_ordered, rules.settings.has_dead_letters);
         if wanted != (self.queue.is_ordered, self.queue.has_dead_letters) && is_current(rules.version, self) {
             (self.queue.is_ordered, self.queue.has_dead_letters) = wanted;
-            (self.known_at, self.has_changed) = (rules.version, true);
+            self.known_at = rules.version;
+            self.has_changed = true;
             if !self.queue.has_dead_letters {
                 self.finish_parked(&[0..=Offset::MAX], |job| job.awaits == Awaits::DeadLetter);
                 self.edit(&[0..=Offset::MAX], |run, _| Some(run).filter(|run| !run.awaits_dead_letter()));
             }
         }
-        (rules.settings.is_ordered, rules.settings.has_dead_letters) =
-            (self.queue.is_ordered, self.queue.has_dead_letters);
+        rules.settings.is_ordered = self.queue.is_ordered;
+        rules.settings.has_dead_letters = self.queue.has_dead_letters;
         if self.queue.is_ordered != self.queue.keys.is_some() {
             self.queue.delayed.set_ordered(self.queue.is_ordered);
             self.queue.keys = None;
@@ -216,7 +218,8 @@ impl Delivery {
         }
         let backoffs = Some((rules.settings.backoff, rules.settings.max_backoff));
         if rules.settings.is_queue && self.queue.backoffs != backoffs && is_current(rules.version, self) {
-            (self.queue.backoffs, self.known_at) = (backoffs, rules.version);
+            self.queue.backoffs = backoffs;
+            self.known_at = rules.version;
             self.shorten_backoffs(&rules, |count| rules.pause(count));
         }
         let has_memory = self.has_memory(&rules) || rules.allows_surplus();
@@ -283,7 +286,8 @@ impl Delivery {
 
     /// Whether new records must wait. The backlog of a key is admitted in portions, and not after each of its jobs.
     pub(super) fn is_full(&self, rules: &Rules) -> bool {
-        let (room, limit) = (self.room(rules), rules.settings.max_locks);
+        let room = self.room(rules);
+        let limit = rules.settings.max_locks;
         room <= 0 || (room < limit / 32 && self.count(|run| run.hold == Some(RecordState::Key)) > limit / 2)
     }
 
@@ -359,10 +363,12 @@ impl Delivery {
         let Some(mut keys) = self.queue.keys.take_if(|keys| keys.known_to < Offset::MAX) else { return };
         let unknown = keys.known_to..=Offset::MAX;
         let mut records = self.overlapping(&unknown).flat_map(|run| (run.first..=run.last).map(move |at| (at, run)));
-        let (mut heads, mut known_to) = (Vec::new(), Offset::MAX);
+        let mut heads = Vec::new();
+        let mut known_to = Offset::MAX;
         for (offset, run) in records.by_ref().filter(|(offset, _)| unknown.contains(offset)) {
             if offset < log_start && run.may_run() {
-                (known_to, keys.lost) = (offset, Some(offset));
+                known_to = offset;
+                keys.lost = Some(offset);
                 break;
             } else if offset < log_start {
                 continue;
@@ -374,7 +380,8 @@ impl Delivery {
                 break;
             };
             if run.may_run() && !covers(&offer.batches, offset) {
-                (known_to, keys.lost) = (offset, Some(offset));
+                known_to = offset;
+                keys.lost = Some(offset);
                 break;
             }
             if keys.add(offset, planned.job(offset).key) {
@@ -393,7 +400,8 @@ impl Delivery {
         if !is_inspected || !self.may_admit(rules) {
             return;
         }
-        let (end, mut room) = (offer.read_end(self.next), self.room(rules));
+        let end = offer.read_end(self.next);
+        let mut room = self.room(rules);
         let mut free = self.count(|run| run.is_free() && (run.count == 0 || !rules.settings.is_queue));
         for batch in offer.batches.iter().take_while(|batch| *batch.start() < end) {
             if free >= wanted {
@@ -405,7 +413,8 @@ impl Delivery {
             if size > 0 && planned.jobs.is_empty() && self.queue.keys.is_none() {
                 self.push(RecordRun::fresh(first, first + size - 1, None));
                 self.pass(first + size);
-                (room, free) = (room - size, free + size);
+                room = room - size;
+                free = free + size;
             }
             for offset in self.next.max(*batch.start())..=*batch.end() {
                 self.pass(offset);
@@ -428,7 +437,8 @@ impl Delivery {
                     }
                 } else if room > 0 {
                     let run = self.enter(job);
-                    (room, free) = (room - 1, free + i64::from(run.is_free()));
+                    room = room - 1;
+                    free = free + i64::from(run.is_free());
                     self.push(run);
                 } else {
                     return;

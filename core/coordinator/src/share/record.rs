@@ -157,7 +157,8 @@ impl Parked {
         }
         let mut from = 0;
         let job = |reader: &mut Reader<'_>| {
-            let (offset, count) = (read_offset(reader, number, &mut from)?, reader.int16("deliveryCount")?.max(0));
+            let offset = read_offset(reader, number, &mut from)?;
+            let count = reader.int16("deliveryCount")?.max(0);
             let key = reader.int64("key")?.cast_unsigned();
             let (awaits, due, cause) = match reader.int64("hold")? {
                 REJECTED => (Awaits::DeadLetter, 0, Some(Cause::Rejected)),
@@ -180,7 +181,8 @@ impl Parked {
 
     /// Encodes a page, unless it is empty.
     pub(super) fn encode(&self, number: i64) -> Option<Bytes> {
-        let (jobs, (bits, due)) = (self.page(number), self.surplus.page(number));
+        let jobs = self.page(number);
+        let (bits, due) = self.surplus.page(number);
         let write = |writer: &mut Writer| {
             writer.count(jobs.len());
             for job in jobs {
@@ -258,13 +260,16 @@ impl Delivery {
     /// Decodes a state. Deadlines are not stored, so its locks never expire until they are given new ones.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (mut delivery, [mut tag, mut queue, mut nonces]) = decode_tags(bytes, "ShareDeliveryValue", |reader| {
-            let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
+            let next = reader.int64("next")?;
+            let leader_epoch = reader.int32("leaderEpoch")?;
             let known_at = reader.int64("metadataVersion")?;
             let owners: Vec<Arc<str>> = read_all(reader, 1, "owners", |reader| reader.string("owner").map(Arc::from))?;
             let mut end = 0;
             let runs = read_all(reader, RUN_BYTES, "runs", |reader| {
-                let (first, length) = (reader.int64("first")?, i64::from(reader.int32("length")?));
-                let (count, owner) = (reader.int16("deliveryCount")?, reader.int16("owner")?);
+                let first = reader.int64("first")?;
+                let length = i64::from(reader.int32("length")?);
+                let count = reader.int16("deliveryCount")?;
+                let owner = reader.int16("owner")?;
                 if first < end || length < 1 || count < 0 || length > next.saturating_sub(first) {
                     return Err(FormatError::Truncated { field: "runs" });
                 }
@@ -279,10 +284,12 @@ impl Delivery {
         if let Some(reader) = &mut tag {
             let known = |number: i64| (number != -1).then_some(number.cast_unsigned());
             delivery.first_partitions = reader.int32("partitions")?;
-            (delivery.leader.process, delivery.leader.epochs) = (known(reader.int64("process")?), read_epochs(reader)?);
+            delivery.leader.process = known(reader.int64("process")?);
+            delivery.leader.epochs = read_epochs(reader)?;
             let locks = delivery.runs.iter_mut().filter_map(|run| run.lock.as_mut());
             for lock in locks.take(reader.count(16, "responses")?) {
-                let (connection, number) = (known(reader.int64("connection")?), reader.int64("response")?);
+                let connection = known(reader.int64("connection")?);
+                let number = reader.int64("response")?;
                 lock.response = connection.map(|connection| Response { connection, number: number.cast_unsigned() });
             }
             delivery.leader.imported_in = reader.int64("importedIn").ok().map(i64::cast_unsigned);
@@ -294,7 +301,8 @@ impl Delivery {
 
     fn read_queue(&mut self, reader: &mut Reader<'_>) -> Result<(), FormatError> {
         let flags = reader.int8("flags")?;
-        (self.queue.is_ordered, self.queue.has_dead_letters) = (flags & 1 != 0, flags & 2 != 0);
+        self.queue.is_ordered = flags & 1 != 0;
+        self.queue.has_dead_letters = flags & 2 != 0;
         for _ in 0..reader.count(12, "holds")? {
             let run = usize::try_from(reader.int32("run")?).ok().and_then(|at| self.runs.get_mut(at));
             let run = run.filter(|run| run.lock.is_none()).ok_or(FormatError::Truncated { field: "holds" })?;

@@ -123,7 +123,8 @@ impl Surplus {
 
 impl Delivery {
     pub(super) fn add_surplus(&mut self, job: Job) {
-        let (parked, number) = (&mut self.queue.parked, job.offset / PAGE);
+        let parked = &mut self.queue.parked;
+        let number = job.offset / PAGE;
         let (bits, due) = parked.surplus.page(number);
         parked.surplus.set(number, bits | bit(job.offset), due.min(job.due));
         parked.moved.insert(number);
@@ -149,8 +150,10 @@ impl Delivery {
     /// Brings those of them into flight that `offer` shows to be due.
     pub(super) fn read_surplus(&mut self, offer: &Offer, planned: &QueueOffer, rules: &Rules) {
         let Some((number, mut unread, mut earliest)) = self.queue.parked.surplus.reading else { return };
-        let ((mut bits, due), mut runs) = (self.queue.parked.surplus.page(number), Vec::new());
-        let (before, room) = (unread, usize::try_from(self.room(rules)).unwrap_or(0));
+        let (mut bits, due) = self.queue.parked.surplus.page(number);
+        let mut runs = Vec::new();
+        let before = unread;
+        let room = usize::try_from(self.room(rules)).unwrap_or(0);
         let is_read = |at: &Offset| *at >= planned.inspected_from && offer.read_end(*at) > *at;
         for job in self.wanted_surplus(rules).filter(is_read).take(room).map(|offset| planned.job(offset)) {
             unread &= !bit(job.offset);

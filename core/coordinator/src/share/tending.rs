@@ -32,13 +32,16 @@ impl ShareGroup {
         for (id, member) in &self.members {
             for name in &member.value.topics {
                 let (all, idle) = by_topic.entry(name).or_default();
-                (*all, *idle) = (*all + 1, *idle + i64::from(!busy.contains(&**id)));
+                *all = *all + 1;
+                *idle = *idle + i64::from(!busy.contains(&**id));
             }
         }
         let count = |(at, delivery): (&TopicPartition, &Delivery)| {
             let workers = work.env.catalog.topic_name(at.topic).and_then(|name| by_topic.get(&*name).copied());
-            let (members, others) = (workers.unwrap_or_default(), delivery.holders(holders, work.env.now.instant));
-            let (workers, idle_workers) = (members.0 + others.0, members.1 + others.1);
+            let members = workers.unwrap_or_default();
+            let others = delivery.holders(holders, work.env.now.instant);
+            let workers = members.0 + others.0;
+            let idle_workers = members.1 + others.1;
             JobCounts { workers, idle_workers, ..delivery.job_counts(*at, &work.rules()) }
         };
         self.partitions.iter().map(count).collect()
@@ -75,12 +78,14 @@ impl ShareGroup {
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
             self.store(partition, work);
         }
-        let (mut counts, now) = (self.all_job_counts(work), work.env.now.wall);
+        let mut counts = self.all_job_counts(work);
+        let now = work.env.now.wall;
         for (counts, delivery) in counts.iter_mut().zip(self.partitions.values()) {
             // Due retries stay parked until their portion has its turn.
             let parked = delivery.queue.parked.within(0..=Offset::MAX);
             let due = parked.filter(|job| job.awaits == Awaits::Retry && job.due <= now).count() as i64;
-            (counts.free, counts.retrying) = (counts.free + due, counts.retrying - due);
+            counts.free = counts.free + due;
+            counts.retrying = counts.retrying - due;
         }
         work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
     }
@@ -99,14 +104,18 @@ impl Delivery {
         self.queue.delayed.remove_below(end);
         self.queue.parked.remove_surplus(&(0..=end - 1));
         self.pass(end);
-        (self.queue.lacks_memory, self.queue.lost) = (None, 0);
-        (self.leader.imported_in, self.has_changed) = (None, true);
+        self.queue.lacks_memory = None;
+        self.queue.lost = 0;
+        self.leader.imported_in = None;
+        self.has_changed = true;
     }
 
     fn job_counts(&self, partition: TopicPartition, rules: &Rules) -> JobCounts {
         let backoff =
             |run: &RecordRun| if let Some(RecordState::Backoff(_, due)) = run.hold { Some(due) } else { None };
-        let (delayed, parked, now) = (&self.queue.delayed, &self.queue.parked, rules.now);
+        let delayed = &self.queue.delayed;
+        let parked = &self.queue.parked;
+        let now = rules.now;
         let of = |awaits| parked.count(awaits) as i64;
         let retry = parked.next(Awaits::Retry);
         let times = [delayed.next_due(), parked.surplus.next_due(), retry.map(|(due, _)| due)];

@@ -62,15 +62,19 @@ impl ShareContext<'_, '_> {
 }
 
 fn rules(env: &Env<'_>, mut settings: ShareSettings, charges: &Charges) -> Rules {
-    let (members, delayed) = (charges.members.account(), charges.delayed.account());
+    let members = charges.members.account();
+    let delayed = charges.delayed.account();
     // Records in flight leave the last room to new members.
     if members.room() <= members.held() / 8 {
         settings.max_locks = settings.max_locks.min(LOCKS_WITHOUT_ROOM);
     }
     let size = delayed.pool().size();
-    let (excess, reserve) = (delayed.held().saturating_sub(size), (size / 4).max(1 << 20));
-    let (spares_small_queues, is_tight) = (excess < reserve, excess >= reserve / 2);
-    let (version, delay_capacity) = (env.catalog.version(), delay_capacity(delayed));
+    let excess = delayed.held().saturating_sub(size);
+    let reserve = (size / 4).max(1 << 20);
+    let spares_small_queues = excess < reserve;
+    let is_tight = excess >= reserve / 2;
+    let version = env.catalog.version();
+    let delay_capacity = delay_capacity(delayed);
     // Parked jobs leave the last room to delayed ones, whose producers would be refused.
     let may_park = delayed.room() > delayed.held() / 8 || delayed.pool().used() < size - size / 8;
     Rules { now: env.now, settings, version, delay_capacity, spares_small_queues, is_tight, may_park }
@@ -94,11 +98,14 @@ impl ShareGroups {
         act: impl FnOnce(&mut ShareGroup, &mut ShareContext<'_, '_>) -> R,
     ) -> Option<R> {
         let Self { groups, timers, usage, dead_letter_writer } = self;
-        let (group, catalog) = (groups.get_mut(id)?, env.catalog);
+        let group = groups.get_mut(id)?;
+        let catalog = env.catalog;
         let settings = catalog.share_settings(id, env.config.share);
         group.is_queue = settings.is_queue;
         let charges = env.config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
-        let (rules, bytes, delayed) = (rules(env, settings, &charges), usage.bytes, usage.queues.delayed_bytes);
+        let rules = rules(env, settings, &charges);
+        let bytes = usage.bytes;
+        let delayed = usage.queues.delayed_bytes;
         let mut work = ShareContext { env, settings, timers, usage, dead_letter_writer, charges, rules };
         let result = act(group, &mut work);
         let ShareContext { usage, mut charges, .. } = work;

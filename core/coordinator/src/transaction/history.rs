@@ -127,10 +127,12 @@ impl History {
 
     pub(super) fn decode(bytes: &[u8]) -> Result<(Self, String), FormatError> {
         decode(bytes, "MarkerHistoryValue", |reader| {
-            let (updated, topic) = (reader.int64("updated")?, TopicId(reader.uuid("topicId")?));
+            let updated = reader.int64("updated")?;
+            let topic = TopicId(reader.uuid("topicId")?);
             let start = read_place(reader, topic)?;
             let runs = read_all(reader, 17, "runs", |reader| {
-                let (last_marker, is_commit) = (read_place(reader, topic)?, reader.int8("isCommit")? != 0);
+                let last_marker = read_place(reader, topic)?;
+                let is_commit = reader.int8("isCommit")? != 0;
                 let outcome = if is_commit { TransactionOutcome::Commit } else { TransactionOutcome::Abort };
                 Ok(Run { last_marker, outcome })
             })?;
@@ -146,7 +148,8 @@ fn write_place(writer: &mut Writer, place: LogPlace) {
 }
 
 fn read_place(reader: &mut Reader<'_>, topic: TopicId) -> Result<LogPlace, FormatError> {
-    let (epoch, nonce) = (reader.int32("epoch")?, reader.int32("nonce")?.cast_unsigned());
+    let epoch = reader.int32("epoch")?;
+    let nonce = reader.int32("nonce")?.cast_unsigned();
     Ok(LogPlace { topic, epoch, nonce, offset: reader.int64("offset")? })
 }
 

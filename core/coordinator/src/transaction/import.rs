@@ -40,10 +40,13 @@ impl TransactionImport {
         let mut reader = Reader::new(body);
         reader.int16("version").ok().filter(|version| *version == 0)?;
         reader.set_flexible();
-        let (read, cluster) = (reader.int64("read").ok()?.cast_unsigned(), reader.int32("cluster").ok()?);
-        let (is_first, mut ids) = (reader.int8("isFirst").ok()? != 0, Vec::new());
+        let read = reader.int64("read").ok()?.cast_unsigned();
+        let cluster = reader.int32("cluster").ok()?;
+        let is_first = reader.int8("isFirst").ok()? != 0;
+        let mut ids = Vec::new();
         for _ in 0..reader.count(3, "ids").ok()? {
-            let (id, is_carried) = (reader.string("id").ok()?.into(), reader.int8("isCarried").ok()? != 0);
+            let id = reader.string("id").ok()?.into();
+            let is_carried = reader.int8("isCarried").ok()? != 0;
             let state = DescribedTransaction::of_value(&reader.bytes("state").ok()?)?;
             ids.push(ImportedId { id, state, is_carried });
         }

@@ -126,9 +126,16 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, FormatEr
         }
         reader.skip_tagged("tagged fields")?;
     }
-    let (updated, started) = (reader.int64("lastUpdateTimestamp")?, reader.int64("startTimestamp")?);
-    let (mut previous_id, mut previous_epoch, mut next_id, mut flow) = (producer.id, None, None, TransactionFlow::V1);
-    let (mut fold, mut is_unproven, mut cluster, mut read) = (None, false, 0, None);
+    let updated = reader.int64("lastUpdateTimestamp")?;
+    let started = reader.int64("startTimestamp")?;
+    let mut previous_id = producer.id;
+    let mut previous_epoch = None;
+    let mut next_id = None;
+    let mut flow = TransactionFlow::V1;
+    let mut fold = None;
+    let mut is_unproven = false;
+    let mut cluster = 0;
+    let mut read = None;
     reader.tagged("tagged fields", |tag, mut field| {
         match tag {
             PREVIOUS_ID => previous_id = field.int64("previousProducerId")?,
@@ -170,7 +177,9 @@ fn encode_fold(fold: &Fold) -> Vec<u8> {
 }
 
 fn decode_fold(field: &mut Reader<'_>) -> Result<Fold, FormatError> {
-    let (first, has_empty, mut producers) = (field.int64("first")?, field.int8("hasEmpty")? != 0, Vec::new());
+    let first = field.int64("first")?;
+    let has_empty = field.int8("hasEmpty")? != 0;
+    let mut producers = Vec::new();
     for _ in 0..field.int8("count")? {
         producers.push((field.int64("low")?, field.int64("high")?));
     }

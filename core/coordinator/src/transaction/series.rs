@@ -81,7 +81,8 @@ impl TransactionMetadata {
 
     /// The fold of the id with `number`, or one of that id alone.
     pub(super) fn as_fold(&self, number: i64) -> Fold {
-        let (id, has_empty) = (self.producer.id, self.state == Empty);
+        let id = self.producer.id;
+        let has_empty = self.state == Empty;
         self.fold.as_deref().cloned().unwrap_or_else(|| Fold { first: number, has_empty, producers: vec![(id, id)] })
     }
 
@@ -102,7 +103,8 @@ impl TransactionMetadata {
             }
         }
         fold.producers.shrink_to_fit();
-        let (fits, updated) = (fold.producers.len() <= MAX_RANGES, self.updated.max(next.updated));
+        let fits = fold.producers.len() <= MAX_RANGES;
+        let updated = self.updated.max(next.updated);
         fits.then(|| Self { fold: Some(Box::new(fold)), is_unproven: true, updated, ..model.clone() })
     }
 

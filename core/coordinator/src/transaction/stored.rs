@@ -131,7 +131,8 @@ impl TransactionMetadata {
     /// Returns the state after every partition has committed its marker.
     pub(super) fn completed(&self, outcome: TransactionOutcome) -> Self {
         let state = TransactionState::Complete(outcome);
-        let (producer, is_unproven) = (self.client(), self.is_unproven && self.next_id.is_none());
+        let producer = self.client();
+        let is_unproven = self.is_unproven && self.next_id.is_none();
         Self { producer, next_id: None, state, partitions: BTreeSet::new(), fold: None, is_unproven, ..*self }
     }
 

@@ -102,7 +102,8 @@ impl Host {
 
     /// Commits up to `count` records.
     fn commit(&mut self, count: usize) {
-        let (base, count) = (self.log.len(), count.min(self.uncommitted.len()));
+        let base = self.log.len();
+        let count = count.min(self.uncommitted.len());
         if count > 0 {
             self.log.extend(self.uncommitted.drain(..count).map(Some));
             let first = (base - self.loaded_at) as u64;
@@ -123,7 +124,9 @@ impl Host {
         let shard = TransactionShard::new(self.config.clone(), self.epoch, Arc::clone(&self.ids) as _);
         let previous = std::mem::replace(&mut self.shard, shard);
         self.shard.replay_epoch(1);
-        (self.loaded_at, self.uncommitted, self.held) = (self.log.len(), Vec::new(), VecDeque::new());
+        self.loaded_at = self.log.len();
+        self.uncommitted = Vec::new();
+        self.held = VecDeque::new();
         for (offset, record) in (0..).zip(&self.log).filter_map(|(at, one)| Some((at, one.as_ref()?))) {
             self.shard.replay(offset, &record.key, record.value.as_deref()).unwrap();
         }

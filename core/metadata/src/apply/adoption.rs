@@ -11,7 +11,8 @@ pub(super) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), Ap
     match change {
         AdoptionChange::SetLink(link) => {
             let adoption = Arc::make_mut(&mut image.adoption);
-            (adoption.link, adoption.read_epoch) = (Some(link.clone()), image.epoch + 1);
+            adoption.link = Some(link.clone());
+            adoption.read_epoch = image.epoch + 1;
         }
         AdoptionChange::EndLink => {
             let imported_ids = image.adoption.imported_ids;

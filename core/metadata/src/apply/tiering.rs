@@ -32,7 +32,8 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
         TieringChange::SetStore(id) => Arc::make_mut(&mut image.tiering).store_id = Some(*id),
         TieringChange::SetRestored(generation, is_restoring) => {
             let tiering = Arc::make_mut(&mut image.tiering);
-            (tiering.generation, tiering.is_restoring) = (*generation, *is_restoring);
+            tiering.generation = *generation;
+            tiering.is_restoring = *is_restoring;
         }
         TieringChange::SetPurge(path, emptied_at) => {
             Arc::make_mut(&mut image.tiering).purges.insert(path.clone(), *emptied_at);

@@ -33,7 +33,8 @@ pub fn keys(overrides: &BTreeMap<String, String>) -> BTreeSet<String> {
 /// The values that clients have set.
 #[must_use]
 pub fn own(overrides: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let (derived, mut own) = (keys(overrides), overrides.clone());
+    let derived = keys(overrides);
+    let mut own = overrides.clone();
     own.retain(|key, _| key != ENTRY && !derived.contains(key));
     own
 }

@@ -149,7 +149,8 @@ fn spelled(key: &Key, value: String) -> String {
     match key.kind {
         Kind::Ratio(_) | Kind::Rate(_) => value.parse::<f64>().ok().and_then(java_double).unwrap_or(value),
         Kind::List(_, Valid::OneOf(_)) => {
-            let (mut elements, mut seen) = (list(&value), BTreeSet::new());
+            let mut elements = list(&value);
+            let mut seen = BTreeSet::new();
             elements.retain(|element| seen.insert(*element));
             elements.join(",")
         }

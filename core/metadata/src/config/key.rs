@@ -263,7 +263,8 @@ impl Key {
         let normal = self.typed(value.trim())?;
         match self.only {
             Some(only) if normal != only.value => {
-                let (key, reason) = (self.name.to_owned(), only.reason.to_owned());
+                let key = self.name.to_owned();
+                let reason = only.reason.to_owned();
                 Err(ConfigError::Unsupported { key, value: normal, reason })
             }
             _ => Ok(normal),
@@ -334,7 +335,8 @@ impl Key {
             return Ok(text);
         }
         let default = self.default_text().unwrap_or_default();
-        let (min, max) = (range.min, range.max);
+        let min = range.min;
+        let max = range.max;
         Err(self.invalid(value, &format!("Value must be between {min} and {max} or equal to {default}")))
     }
 

@@ -32,7 +32,9 @@ pub fn markdown() -> String {
         text.push_str("| --- | --- | --- | --- | --- | --- |\n");
         for key in keys {
             let default = key.default_text().map_or_else(|| "unset".to_owned(), |value| format!("`{value}`"));
-            let (name, kind, valid) = (key.name, kind(key), valid(key));
+            let name = key.name;
+            let kind = kind(key);
+            let valid = valid(key);
             let _ = writeln!(text, "| `{name}` | {kind} | {default} | {valid} | {} | {} |", change(key), key.doc);
         }
         text.push('\n');

@@ -135,7 +135,8 @@ impl BrokerConfig {
                 .or_insert_with(|| (available / 4 * 3).max(MIN_BUDGET).to_string());
         }
         // A request may exceed its pool, so its size needs a bound within the budget.
-        let (largest, message) = (super::SOCKET_REQUEST_MAX_BYTES, self.get(super::MESSAGE_MAX_BYTES));
+        let largest = super::SOCKET_REQUEST_MAX_BYTES;
+        let message = self.get(super::MESSAGE_MAX_BYTES);
         let bytes = (self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX) / 4 * 3).max(2 * message);
         if bytes < self.get(largest) {
             self.values.entry(largest.name.to_owned()).or_insert_with(|| bytes.to_string());

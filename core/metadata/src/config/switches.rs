@@ -164,7 +164,8 @@ pub(crate) fn overriding(kept: &Values, key: &Key, config: &BrokerConfig) -> Opt
 impl Switch {
     /// The value that `config` names, in the spelling that brokers compare.
     pub(super) fn named(&self, config: &BrokerConfig) -> Option<String> {
-        let (name, class) = (self.key.name, AuthorizerClass::of(config));
+        let name = self.key.name;
+        let class = AuthorizerClass::of(config);
         if name == AUTHORIZER_CLASS_NAME.name {
             match class {
                 AuthorizerClass::Standard => Some(STANDARD.to_owned()),

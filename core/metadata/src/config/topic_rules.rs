@@ -130,7 +130,8 @@ impl Bound {
             "" => Ok(open),
             text => position(subject, &read(text)?).ok_or_else(|| "only numbers have a range".to_owned()),
         };
-        let (mut ranges, mut words) = (Vec::new(), Vec::new());
+        let mut ranges = Vec::new();
+        let mut words = Vec::new();
         for value in text.split('|') {
             match value.split_once("..") {
                 Some((least, most)) => ranges.push(end(least, i64::MIN)?..=end(most, i64::MAX)?),

@@ -33,7 +33,8 @@ pub(super) fn encode(part: &impl Field<Codec>) -> Vec<u8> {
 /// Takes one part from the start of `bytes`. They must be contiguous, as a datagram is.
 pub(super) fn decode<T: Field<Codec>>(mut bytes: impl Buf) -> Result<T, FieldError> {
     let mut from = Reader::new(bytes.chunk());
-    let (part, read) = (from.get("gossip")?, bytes.chunk().len() - from.rest().len());
+    let part = from.get("gossip")?;
+    let read = bytes.chunk().len() - from.rest().len();
     bytes.advance(read);
     Ok(part)
 }

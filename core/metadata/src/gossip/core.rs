@@ -94,7 +94,8 @@ impl Gossip {
                 let report = Report { process: me, number: 0, digest, location };
                 if let Some(report) = self.own.offer(now, report, self.peers.len() + 1) {
                     self.swim.spread(report);
-                    (self.has_changes, self.has_changed) = (true, true);
+                    self.has_changes = true;
+                    self.has_changed = true;
                 }
             }
             GossipEvent::Datagram(payload) => match Packet::decode(&payload) {
@@ -106,7 +107,8 @@ impl Gossip {
         self.list_members(now);
         self.greet(now);
         if self.next_round() <= now {
-            (self.last_round, self.has_changes) = (now, false);
+            self.last_round = now;
+            self.has_changes = false;
             self.swim.gossip();
         }
         for (to, message) in self.swim.take_messages() {
@@ -197,7 +199,8 @@ impl Gossip {
         if peer.report.as_ref().is_none_or(|known| report.replaces(known)) {
             self.swim.spread(&report);
             peer.report = Some(report.clone());
-            (self.has_changes, self.has_changed) = (true, true);
+            self.has_changes = true;
+            self.has_changed = true;
             out.push(GossipEffect::Learned(report));
         }
     }
@@ -205,7 +208,8 @@ impl Gossip {
     fn list_members(&mut self, now: Instant) {
         for member in self.swim.members() {
             if self.peers.get_mut(&member.id().broker()).is_some_and(|peer| peer.list(member)) {
-                (self.has_changes, self.has_changed) = (true, true);
+                self.has_changes = true;
+                self.has_changed = true;
             }
         }
         for peer in self.peers.values_mut() {

@@ -72,13 +72,15 @@ impl Peer {
         let is_changed = self.member.replace(member.clone()).as_ref() != Some(member);
         self.searched_until = None;
         if self.is_settled() {
-            (self.greetings, self.has_spoken) = (0, false);
+            self.greetings = 0;
+            self.has_spoken = false;
         }
         is_changed
     }
 
     pub(super) const fn set_session(&mut self, is_up: bool) {
-        (self.has_session, self.greetings) = (is_up, 0);
+        self.has_session = is_up;
+        self.greetings = 0;
     }
 
     /// Records that the broker has sent a datagram. If the broker is listed as down, this triggers a greeting, because
@@ -121,7 +123,9 @@ impl Peer {
     }
 
     pub(super) const fn note_greeting(&mut self, now: Instant) {
-        (self.greeted, self.greetings, self.has_spoken) = (Some(now), self.greetings.saturating_add(1), false);
+        self.greeted = Some(now);
+        self.greetings = self.greetings.saturating_add(1);
+        self.has_spoken = false;
     }
 
     pub(super) fn deadline(&self) -> Instant {

@@ -52,7 +52,8 @@ impl Image {
     #[must_use]
     pub fn return_refusal(&self, topic: &Topic) -> Option<ItemError> {
         let is_done = topic.adopted.as_ref()?.return_stage == Some(ReturnStage::Done);
-        let (name, link) = (&topic.name, &self.link_of(topic).filter(|_| is_done)?.name);
+        let name = &topic.name;
+        let link = &self.link_of(topic).filter(|_| is_done)?.name;
         let text = format!(
             "Topic '{name}' has returned to the source of the link '{link}'. Write there. `millrace adopt recopy \
              TOPIC` begins another move."

@@ -41,8 +41,11 @@ impl Log {
     }
 
     pub(super) fn on_head(&mut self, from: Proposer, id: u64, applied: u64, undecided: bool) {
-        let (slot, quorum, voter) = (self.head.epoch() + 1, self.quorum(), self.is_voter(from));
-        let (voters, needed) = (self.voters().len(), self.needed());
+        let slot = self.head.epoch() + 1;
+        let quorum = self.quorum();
+        let voter = self.is_voter(from);
+        let voters = self.voters().len();
+        let needed = self.needed();
         let Stage::Barrier { id: mine, open, undecided: accepted } = &mut self.round.stage else { return };
         if *mine != id || !voter {
             return;

@@ -342,7 +342,8 @@ impl Log {
         self.expect_no_answer(peer.broker);
         self.sessions.up(peer, self.durable.epoch());
         self.status_at = self.status_at.min(self.now.after(self.settings.status));
-        let (applied, hash) = (self.durable.epoch(), self.durable.hash());
+        let applied = self.durable.epoch();
+        let hash = self.durable.hash();
         self.send(peer.broker, Message::Status { applied, hash });
         if self.voters().contains(&peer.broker) {
             // The time of an outage says nothing about the duration of a round.

@@ -38,7 +38,8 @@ impl Log {
         if commands.len() != batch.requests.len() || !forward_fits(&commands) || !self.all_can_read(&commands) {
             return false;
         }
-        let (slot, number) = (batch.slot, batch.number);
+        let slot = batch.slot;
+        let number = batch.number;
         self.number += 1;
         let id = self.number;
         let until = self.now.after(self.settings.forward_timeout);

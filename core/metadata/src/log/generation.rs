@@ -105,7 +105,8 @@ impl Log {
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());
         self.cell.clone_from(&self.journal.cell);
-        (self.round, self.catch_up) = (Round::default(), CatchUp::default());
+        self.round = Round::default();
+        self.catch_up = CatchUp::default();
         self.status_at = self.now.after(self.settings.status);
     }
 
@@ -135,7 +136,8 @@ impl Log {
         if self.is_split() {
             self.end_split();
         }
-        let (epoch, generation) = (image.epoch(), image.generation());
+        let epoch = image.epoch();
+        let generation = image.generation();
         let acceptors = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
         self.install(image, records);
         let results = vec![CommandResult::Force(ForceResult::Forced { generation, kept_epoch, acceptors, held })];

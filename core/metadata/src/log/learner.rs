@@ -174,7 +174,8 @@ impl Log {
             return;
         }
         self.status_at = self.now.after(self.settings.status);
-        let (applied, hash) = (self.durable.epoch(), self.durable.hash());
+        let applied = self.durable.epoch();
+        let hash = self.durable.hash();
         let brokers: Vec<_> = self.sessions.brokers().collect();
         for broker in brokers {
             self.send(broker, Message::Status { applied, hash });

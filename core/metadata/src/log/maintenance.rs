@@ -162,7 +162,8 @@ impl Log {
 
     /// Returns the command that adds missing witnesses. The search reads all partitions, so its result is kept.
     fn witnessing(&mut self, health: &Health) -> Option<(Instant, Command)> {
-        let (image, state) = (&self.durable, &mut self.maintenance);
+        let image = &self.durable;
+        let state = &mut self.maintenance;
         if state.searched.as_ref().is_none_or(|(epoch, current)| *epoch != image.epoch() || *current != health.current)
         {
             state.searched = Some((image.epoch(), health.current.clone()));

@@ -24,7 +24,8 @@ impl Log {
 
     /// Whether the reachable acceptors can decide an entry. Restored ones may be a majority, and still too few (M15).
     pub(super) fn reaches_quorum(&self) -> bool {
-        let (mut reachable, unreachable) = (self.voters(), self.unreachable_acceptors());
+        let mut reachable = self.voters();
+        let unreachable = self.unreachable_acceptors();
         reachable.retain(|id| !unreachable.contains(id));
         self.needed().is_reached_by(reachable.iter()) && !self.awaits_forgotten_brokers()
     }
@@ -48,7 +49,8 @@ impl Log {
     /// An error that names the unreachable acceptors, and ends with the sentence `outcome`.
     pub(super) fn without_majority(&self, outcome: &str) -> CommandResult {
         let list = |ids: Vec<BrokerId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let (all, missing) = (list(self.voters()), list(self.unreachable_acceptors()));
+        let all = list(self.voters());
+        let missing = list(self.unreachable_acceptors());
         let text = format!(
             "Topics, settings and brokers can change only with a majority of the brokers {all}, but broker {} cannot \
              reach {missing}. {outcome}",

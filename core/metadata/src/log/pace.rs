@@ -32,7 +32,8 @@ impl Pace {
     /// Records a write or a prepare phase that ends now.
     pub(super) fn note(&mut self, began: Option<Instant>, now: Instant) {
         let Some(took) = began.map(|began| now.since(began)) else { return };
-        (self.steady, self.last) = (self.last.min(took), took);
+        self.steady = self.last.min(took);
+        self.last = took;
     }
 
     /// How long a new command waits for its decision.

@@ -50,7 +50,8 @@ impl Log {
     /// Without a majority of intact acceptors, a stage needs all acceptors, and the log of every broker. It then loses
     /// only entries that no disk has.
     pub(super) fn needed(&self) -> Quorum {
-        let (mut restored, majority) = (self.voters(), self.quorum());
+        let mut restored = self.voters();
+        let majority = self.quorum();
         let all = restored.len();
         restored.retain(|broker| {
             let process = if *broker == self.me.broker { Some(self.me) } else { self.sessions.last_process(*broker) };

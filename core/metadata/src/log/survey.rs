@@ -49,7 +49,9 @@ impl Log {
         // An order may have to fetch entries first.
         let timeout = if order.is_some() { self.settings.commit_timeout } else { self.settings.forward_timeout };
         self.number += 1;
-        let (id, ask_at, until) = (self.number, self.now, self.now.after(timeout));
+        let id = self.number;
+        let ask_at = self.now;
+        let until = self.now.after(timeout);
         self.survey = Some(Survey { id, ticket, order, reports: BTreeMap::new(), ask_at, until });
     }
 

@@ -64,7 +64,8 @@ impl Balancer {
     }
 
     fn stock(&mut self, layout: &Layout, item: usize, host: usize) {
-        let (stock, (by_bytes, by_heat)) = (self.stocks.entry(host).or_default(), keys(layout, item, host));
+        let stock = self.stocks.entry(host).or_default();
+        let (by_bytes, by_heat) = keys(layout, item, host);
         stock.by_bytes.insert(by_bytes);
         stock.by_heat.extend(by_heat);
     }
@@ -115,7 +116,8 @@ impl Balancer {
         // A replica that is too large would push the giver below the mean or the receiver above it, which causes
         // further moves. So try replicas up to the `ideal` size first, and larger ones only as a last resort.
         let theirs = layout.shares_on(receiver, layout.hosts[receiver].load).0;
-        let (own, other) = (layout.hosts[giver].weight, layout.hosts[receiver].weight);
+        let own = layout.hosts[giver].weight;
+        let other = layout.hosts[receiver].weight;
         // A move of half the gap makes the two equally full.
         let gap = (bytes - theirs) * 2.0 * own * other / (own + other);
         let ideal = ((bytes - 1.0) * own).min((1.0 - theirs) * other);
@@ -132,7 +134,8 @@ impl Balancer {
     }
 
     fn hand_over(&mut self, layout: &mut Layout, item: usize, giver: usize, receiver: usize) {
-        let (stock, (by_bytes, by_heat)) = (self.stocks.entry(giver).or_default(), keys(layout, item, giver));
+        let stock = self.stocks.entry(giver).or_default();
+        let (by_bytes, by_heat) = keys(layout, item, giver);
         stock.by_bytes.remove(&by_bytes);
         by_heat.map(|key| stock.by_heat.remove(&key));
         self.stock(layout, item, receiver);
@@ -144,7 +147,8 @@ impl Balancer {
 
 /// Returns the share that `load` has on `host`, in the measure in which `giver` is fuller: bytes or write rate.
 fn share_that_fills(layout: &Layout, giver: usize, host: usize, load: Load) -> f64 {
-    let ((bytes, rate), shares) = (layout.shares_on(giver, layout.hosts[giver].load), layout.shares_on(host, load));
+    let (bytes, rate) = layout.shares_on(giver, layout.hosts[giver].load);
+    let shares = layout.shares_on(host, load);
     if rate > bytes { shares.1 } else { shares.0 }
 }
 
@@ -154,7 +158,8 @@ fn share_that_fills(layout: &Layout, giver: usize, host: usize, load: Load) -> f
 /// The move must clearly narrow the gap between the two brokers in the measure (bytes or write rate) in which `giver`
 /// is fuller. That gain must outweigh any loss in the other measure.
 fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool {
-    let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
+    let hosts = &layout.items[item].hosts;
+    let load = layout.items[item].load;
     let others = || hosts.iter().copied().filter(|host| *host != giver);
     if hosts.contains(&receiver) || layout.crowd(item, receiver, others()) > layout.crowd(item, giver, others()) {
         return false;

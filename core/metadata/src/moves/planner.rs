@@ -177,7 +177,8 @@ impl Planner {
                     return Some(Plan { shifts: self.layout.shifts(&self.before), ..std::mem::take(&mut self.plan) });
                 }
             };
-            (self.phase, budget) = (next, budget.saturating_sub(work));
+            self.phase = next;
+            budget = budget.saturating_sub(work);
         }
         None
     }

@@ -85,10 +85,12 @@ impl Model {
     /// Plans and carries out an operation, and returns the bytes copied. Asserts that no move leaves a partition in
     /// fewer racks.
     fn run(&mut self, kind: OperationKind) -> u64 {
-        let (mut replicas, plan) = (self.replicas(), self.plan(kind));
+        let mut replicas = self.replicas();
+        let plan = self.plan(kind);
         assert_eq!(plan.unplaced, 0);
         for planned in &plan.moves {
-            let (step, number) = (&planned.step, usize::try_from(planned.step.partition).unwrap());
+            let step = &planned.step;
+            let number = usize::try_from(planned.step.partition).unwrap();
             assert_eq!(replicas[number], step.from);
             assert_eq!(step.to.iter().collect::<BTreeSet<_>>().len(), step.to.len(), "{step:?}");
             assert!(self.racks(&step.to) >= self.racks(&step.from), "{step:?} loses a rack");
@@ -115,11 +117,13 @@ impl Model {
         self.image.data_brokers().for_each(|broker| racks.entry(&broker.rack).or_default().push(broker.id));
         let mut racks: Vec<Vec<BrokerId>> = racks.into_values().collect();
         racks.sort_by_key(|rack| std::cmp::Reverse(rack.len()));
-        let (mut bytes, mut brokers) = (copy * replicas as f64, self.image.data_brokers().count());
+        let mut bytes = copy * replicas as f64;
+        let mut brokers = self.image.data_brokers().count();
         let mut ideal = BTreeMap::new();
         for rack in racks {
             let each = (bytes / brokers as f64).min(copy / rack.len() as f64);
-            (bytes, brokers) = (bytes - each * rack.len() as f64, brokers - rack.len());
+            bytes = bytes - each * rack.len() as f64;
+            brokers = brokers - rack.len();
             ideal.extend(rack.into_iter().map(|id| (id, each)));
         }
         ideal
@@ -132,7 +136,8 @@ impl Model {
     /// the highest such mean over all sets.
     fn least_fullest_without(&self, leaving: BrokerId, racks: &[usize]) -> f64 {
         let bit = |id: &BrokerId| 1_u32 << racks[usize::try_from(id.0 - 1).unwrap()];
-        let (sums, replicas) = (self.sums(|load| load.bytes), self.replicas());
+        let sums = self.sums(|load| load.bytes);
+        let replicas = self.replicas();
         let staying = || sums.iter().filter(|(id, _)| **id != leaving);
         let all = staying().fold(0, |all, (id, _)| all | bit(id));
         let mean_of = |set: u32| {
@@ -155,7 +160,8 @@ fn spread(figures: impl IntoIterator<Item = u64>) -> u64 {
 /// broker, each divided by its theoretical minimum.
 fn change_random_cluster(seed: u64) -> (f64, f64) {
     let mut random = Random::new(seed);
-    let (rack_count, replicas) = (3 + random.below(3), 1 + random.below(3));
+    let rack_count = 3 + random.below(3);
+    let replicas = 1 + random.below(3);
     let mut racks: Vec<usize> = (1..=rack_count).collect();
     racks.extend((0..=random.below(15)).map(|_| 1 + random.below(rack_count)));
     let size = |_| Load { bytes: (100 * MIB + random.number() % (100 * MIB)) << random.below(5), rate: 0 };

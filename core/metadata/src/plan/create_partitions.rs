@@ -20,7 +20,8 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> CommandPlan {
     let mut answered: BTreeSet<&str> = BTreeSet::new();
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(request.topics.len());
-    let (mut total, mut limits) = (0, Limits::new(image));
+    let mut total = 0;
+    let mut limits = Limits::new(image);
     for topic in &request.topics {
         if !answered.insert(&topic.name) {
             continue;
@@ -104,7 +105,8 @@ fn manual(
         return Err(ItemError::new(ErrorCode::InvalidReplicaAssignment, text));
     }
     let factor = topic.partitions.first().map(|first| first.replicas.len());
-    let (witnesses, turn) = (Witnesses::of(image), topic.partitions.len());
+    let witnesses = Witnesses::of(image);
+    let turn = topic.partitions.len();
     let checked = |(turn, replicas): (usize, &Vec<millrace_types::BrokerId>)| {
         check_replicas(image, replicas, factor)?;
         Ok(witnesses.beside(replicas.clone(), turn))
@@ -113,7 +115,8 @@ fn manual(
 }
 
 fn placed(image: &Image, topic: &Topic, additional: usize) -> Result<Vec<Assignment>, ItemError> {
-    let (factor, brokers) = (topic.replication_factor(), image.data_brokers().count());
+    let factor = topic.replication_factor();
+    let brokers = image.data_brokers().count();
     if usize::try_from(factor).unwrap_or(usize::MAX) > brokers {
         return Err(too_few_brokers(factor, image));
     }

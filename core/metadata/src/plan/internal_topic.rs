@@ -68,7 +68,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> CommandPlan
         Err(error) => return CommandPlan { entry: None, result: CommandResult::Failed(error) },
     };
     let id = create_topics::fresh_id(image, ids);
-    let (min_in_sync, seed) = (image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS), ByName::hash(name));
+    let min_in_sync = image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS);
+    let seed = ByName::hash(name);
     let placement = Placement { first: 0, partitions: count, replication_factor: factor, min_in_sync, seed };
     let partitions = place(image, placement);
     let result = CommandResult::InternalTopic { id, partitions: count };
@@ -113,7 +114,8 @@ fn raise(image: &Image, topic: &Topic) -> Option<Change> {
 /// Gives `__consumer_offsets` the configured segment size if it still has the default of release 0.1.0. Compaction
 /// skips the active segment, so a coordinator would have to read up to 100 MiB of it after a failover.
 pub(super) fn shrink_offsets_segments(image: &Image) -> Option<Change> {
-    let (topic, bytes) = (image.topic(CONSUMER_OFFSETS)?, image.defaults().offsets_topic_segment_bytes);
+    let topic = image.topic(CONSUMER_OFFSETS)?;
+    let bytes = image.defaults().offsets_topic_segment_bytes;
     let has_former_default = topic.settings.segment_bytes == 100 << 20;
     let takes_every_batch = (topic.settings.max_message_bytes..topic.settings.segment_bytes).contains(&bytes);
     let mut overrides = topic.overrides.clone();

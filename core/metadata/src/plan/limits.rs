@@ -68,7 +68,8 @@ impl<'a> Limits<'a> {
         let pools = image.data_brokers().filter_map(|broker| {
             Some((broker.id, Pool::new(Kind::Replicas, broker.policy.get(MAX_REPLICAS.name)?.parse().ok()?)))
         });
-        let (pools, uncharged) = (pools.collect(), Some(image.partition_count()));
+        let pools = pools.collect();
+        let uncharged = Some(image.partition_count());
         Self { image, totals: BTreeMap::new(), pools, charges: BTreeMap::new(), uncharged, has_reserve: false }
     }
 
@@ -80,7 +81,8 @@ impl<'a> Limits<'a> {
     /// Checks a `topic` in place of `old`, which the image lacks already. As in a change, only the differences count.
     pub(super) fn replace(&mut self, old: &Topic, topic: &TopicRecord) -> Outcome<()> {
         let TopicRecord { name, partitions, overrides, .. } = topic;
-        let (was, is) = (factor(&old.partitions), factor(partitions));
+        let was = factor(&old.partitions);
+        let is = factor(partitions);
         if is != was {
             check_factor(self.image, name, is)?;
         }
@@ -98,7 +100,8 @@ impl<'a> Limits<'a> {
 
     /// Counts the `new` partitions of a topic that has `present` ones, or refuses them.
     pub(super) fn add(&mut self, name: &str, present: usize, new: &[Assignment]) -> Outcome<()> {
-        let (image, defaults) = (self.image, self.image.defaults());
+        let image = self.image;
+        let defaults = self.image.defaults();
         if defaults.is_of_cluster(name) {
             return Ok(());
         }
@@ -126,7 +129,8 @@ impl<'a> Limits<'a> {
                 self.charge(&image.log_owner(&topic.name), by_broker(&topic.partitions));
             }
         }
-        let (owner, wanted) = (image.log_owner(name), by_broker(new));
+        let owner = image.log_owner(name);
+        let wanted = by_broker(new);
         for (broker, count) in &wanted {
             let pool = self.pools.get(broker).filter(|pool| !self.has_reserve || pool.used() + count > pool.size());
             if let Some(Err(full)) = pool.map(|pool| pool.account(&owner).take(*count)) {

@@ -34,7 +34,8 @@ fn break_off(image: &Image, number: u64, ended: Ended) -> CommandPlan {
     let Some(operation) = operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Cancelled));
     };
-    let (witnesses, mut targets) = (Witnesses::of(image), Targets::new());
+    let witnesses = Witnesses::of(image);
+    let mut targets = Targets::new();
     for (TopicPartition { topic, partition }, _, known) in moving(image) {
         let Some(owner) = known.reassignment.as_ref().and_then(|target| target.operation) else { continue };
         // This operation may have replaced an earlier one for the same broker. Moves that the earlier operation began
@@ -42,7 +43,8 @@ fn break_off(image: &Image, number: u64, ended: Ended) -> CommandPlan {
         let is_inherited =
             !operations.contains_key(&owner) && known.hosts().any(|id| Some(id) == operation.kind.leaving());
         if owner == number || is_inherited {
-            let (replicas, witness) = (known.replicas.clone(), witness(&witnesses, known, &known.replicas, partition));
+            let replicas = known.replicas.clone();
+            let witness = witness(&witnesses, known, &known.replicas, partition);
             targets.entry(topic).or_default().push(PartitionTarget { partition, replicas, witness, operation: None });
         }
     }
@@ -61,9 +63,11 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move], stuck: &[S
         let text = format!("Operation {number} cannot begin {} moves at once.", moves.len());
         return CommandPlan::refused(ErrorCode::InvalidRequest, &text);
     }
-    let (witnesses, mut traffic) = (Witnesses::of(image), Traffic::of(image));
+    let witnesses = Witnesses::of(image);
+    let mut traffic = Traffic::of(image);
     traffic.release(image, stuck);
-    let (mut targets, mut seen) = (Targets::new(), BTreeSet::new());
+    let mut targets = Targets::new();
+    let mut seen = BTreeSet::new();
     for step in moves {
         let partition = TopicPartition::new(step.topic, step.partition);
         let Some(topic) = image.topic_by_id(step.topic).filter(|_| seen.insert(partition)) else { continue };

@@ -25,12 +25,14 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> 
     if path.is_empty() && generation == 0 {
         return super::create_topics::plan(image, ids, CreateTopics { topics: vec![topic], validate_only }, None);
     }
-    let (name, mut changes) = (topic.name.clone(), Vec::new());
+    let name = topic.name.clone();
+    let mut changes = Vec::new();
     let copy = image.tiering().copies.get(&name).filter(|copy| copy.folder == path);
     let undo = copy.and_then(TopicCopy::running_undo);
     let outcome = draft(image, ids, topic, undo).and_then(|(deletion, mut record, mut created)| {
         let id = check_restored_folder(image, &path, generation)?;
-        (record.id, created.id) = (id, id);
+        record.id = id;
+        created.id = id;
         // The topic is new here, so every later folder gets a greater id than 1.
         let folder =
             Some(Box::new(Folder { id: 1, path, is_restored: true, source: copy.map(|copy| copy.source.clone()) }));
@@ -67,7 +69,8 @@ fn draft(
         topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("false".to_owned())));
     }
     let old = image.topic(&topic.name).filter(|old| undo.is_some_and(|undo| undo.replaces == Some(old.id)));
-    let (mut image, mut deletion) = (image.clone(), Vec::new());
+    let mut image = image.clone();
+    let mut deletion = Vec::new();
     if old.is_some() {
         let topics = vec![TopicRef::Name(topic.name.clone())];
         let planned = super::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
@@ -101,7 +104,8 @@ pub(super) fn begin_copy(
     name: String,
     mut copy: TopicCopy,
 ) -> Outcome<Vec<TieringChange>> {
-    let (tiering, mut changes) = (image.tiering(), Vec::new());
+    let tiering = image.tiering();
+    let mut changes = Vec::new();
     let refuse = |text: String| Err(ItemError::new(ErrorCode::PolicyViolation, text));
     match tiering.copies.get(&name) {
         Some(old) if (&old.source, old.generation, &old.undo) == (&copy.source, copy.generation, &copy.undo) => {

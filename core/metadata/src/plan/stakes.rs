@@ -191,7 +191,8 @@ fn of_broker_settings(image: &Image, id: Option<BrokerId>, operation: &ConfigOpe
 fn of_topic_settings(image: &Image, name: &str, operation: &ConfigOperation) -> Option<Vec<Stake>> {
     let topic = image.topic(name).filter(|it| it.settings.takes_dead_letters || !it.settings.queues.is_empty())?;
     let configs = super::set_configs::overrides(image, topic, operation).ok().filter(|new| is_guarded(image, new))?;
-    let (old, new) = (&topic.settings, TopicSettings::resolve(&configs, &image.layers()));
+    let old = &topic.settings;
+    let new = TopicSettings::resolve(&configs, &image.layers());
     let at = |jobs, harm| in_topic(image, topic, jobs, Place::Topic(topic.id), harm);
     let mut stakes = at(Jobs::Unfinished, "retention would no longer spare");
     stakes.retain(|it| !new.queues.contains(&it.queue));

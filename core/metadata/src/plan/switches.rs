@@ -23,7 +23,8 @@ pub(super) fn follow(image: &Image, mut planned: CommandPlan) -> CommandPlan {
 /// Appends the change of the switches that is due after `entry`, if there is one.
 pub(crate) fn add_switches(image: &Image, entry: &mut Entry) {
     let mut brokers: BTreeMap<_, _> = image.brokers().values().map(|broker| (broker.id, &broker.policy)).collect();
-    let (mut level, mut has_acls) = (image.membership().feature_level, image.security().acls().count() > 0);
+    let mut level = image.membership().feature_level;
+    let mut has_acls = image.security().acls().count() > 0;
     for change in &entry.changes {
         match change {
             Change::RegisterBroker(broker) => _ = brokers.insert(broker.id, &broker.policy),

@@ -53,7 +53,8 @@ pub(super) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) 
 #[mutation(ForgetDerivedSettings => false)]
 fn stays(image: &Image, topic: &Topic, new: &Configs, key: &str) -> bool {
     let has_ended = is_needed(&topic.overrides, key) && !is_needed(new, key);
-    let (own, default) = (&topic.settings, &image.defaults().topic);
+    let own = &topic.settings;
+    let default = &image.defaults().topic;
     // A tiered topic may not inherit compaction.
     let keeps_policy =
         (own.compact && (!default.compact || default.delete != own.delete)) || (default.compact && topic.is_tiered());

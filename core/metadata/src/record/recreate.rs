@@ -263,14 +263,16 @@ mod tests {
 
     #[test]
     fn a_topic_gets_the_best_name_that_is_left_and_only_verified_settings() {
-        let (id, broker) = (|number: u128| TopicId(uuid::Uuid::from_u128(number)), BrokerId(1));
+        let id = |number: u128| TopicId(uuid::Uuid::from_u128(number));
+        let broker = BrokerId(1);
         let creation = |number, name: &str| {
             let overrides = BTreeMap::from([(RETENTION_MS.name.to_owned(), "5".to_owned())]);
             let partitions = vec![Assignment::new(vec![broker]); 3];
             let record = TopicRecord { id: id(number), name: name.to_owned(), partitions, overrides };
             entry_record(&Entry::new(vec![Change::CreateTopic(record)]), &image(1, &[])).unwrap()
         };
-        let (mut traces, mut image) = (Traces::default(), Image::new(LocalState::default()));
+        let mut traces = Traces::default();
+        let mut image = Image::new(LocalState::default());
         traces.found_again(&mut image, "c".to_owned(), broker, DirectoryId::from_u128(1)).unwrap();
         let corrupt = [creation(2, "legible"), creation(3, "intact")].concat();
         traces.add(&corrupt, [&creation(1, "intact")[..]]);

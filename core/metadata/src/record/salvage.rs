@@ -87,7 +87,8 @@ pub fn skip_own_numbers(image: &mut Image, noted: u64) {
     /// One start would have to give out 134 million ids to exceed this.
     const RANGES_PER_START: u64 = 8;
     let Some(own) = image.brokers().values().next() else { return };
-    let (id, start) = (own.id, image.start_of(own.id).unwrap_or(0));
+    let id = own.id;
+    let start = image.start_of(own.id).unwrap_or(0);
     let is_told = noted > start || start <= (own.incarnation % (1 << START_BITS)).max(1);
     skip_numbers(image);
     if is_told {
@@ -126,7 +127,8 @@ pub fn apply_remains<'a>(image: &mut Image, records: impl IntoIterator<Item = &'
         {
             // Folders in the store and the state of share groups name epochs, so none may be used again.
             after.epoch = body.epoch;
-            (*image, applied) = (after, applied + 1);
+            *image = after;
+            applied = applied + 1;
         }
     }
     applied

@@ -191,7 +191,8 @@ fn the_entries_behind_a_lost_one_apply_and_keep_their_epochs() {
 #[test]
 fn a_later_topic_of_the_same_name_replaces_one_whose_deletion_is_lost() {
     let (before, _) = journal();
-    let (mut image, old) = (before.clone(), before.topic("a").unwrap().id);
+    let mut image = before.clone();
+    let old = before.topic("a").unwrap().id;
     apply(&mut image, &Entry::new(vec![Change::DeleteTopic { id: old }])).unwrap();
     let again = CreateTopics { topics: vec![NewTopic::with_defaults("a")], validate_only: false };
     let entry = plan(&image, &mut TopicIds::new(4), Command::CreateTopics(again)).entry.unwrap();

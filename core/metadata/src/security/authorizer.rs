@@ -100,7 +100,8 @@ impl Authorizer {
         if self.allows_everything(principal, host) {
             return true;
         }
-        let (acls, host) = (security.acls(), canonical_host(host));
+        let acls = security.acls();
+        let host = canonical_host(host);
         let client = Client { principal, host: &host, aliases: acls.aliases_of(&host) };
         self.verdict(Findings::of(acls, acls.patterns(resource_type, name), &client, operation))
     }
@@ -119,7 +120,8 @@ impl Authorizer {
         if self.allows_everything(principal, host) {
             return true;
         }
-        let (acls, host) = (security.acls(), canonical_host(host));
+        let acls = security.acls();
+        let host = canonical_host(host);
         let client = Client { principal, host: &host, aliases: acls.aliases_of(&host) };
         // Only wildcard ACLs apply to all names, so they alone decide about a name that no other ACL mentions.
         let wildcard = (resource_type, PatternType::Literal, WILDCARD.as_bytes());

@@ -62,7 +62,8 @@ impl AddressRange {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (base, bits) = text.trim().split_once('/')?;
-        let (base, bits) = (base.parse::<IpAddr>().ok()?.to_canonical(), bits.parse::<u32>().ok()?);
+        let base = base.parse::<IpAddr>().ok()?.to_canonical();
+        let bits = bits.parse::<u32>().ok()?;
         (bits <= if base.is_ipv4() { 32 } else { 128 }).then_some(Self { base, bits })
     }
 

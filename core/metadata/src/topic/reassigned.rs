@@ -31,7 +31,8 @@ impl Assignment {
     /// is removing, sorted by id.
     #[must_use]
     pub fn present_replicas(&self) -> Cow<'_, [BrokerId]> {
-        let (target, removing) = (self.target_replicas(), self.removing());
+        let target = self.target_replicas();
+        let removing = self.removing();
         if removing.is_empty() { Cow::Borrowed(target) } else { Cow::Owned([target, &removing].concat()) }
     }
 
@@ -85,7 +86,8 @@ impl Assignment {
     pub(crate) fn retargeted(&self, target: &PartitionTarget, epoch: u64, registered: Vec<DirectoryId>) -> Self {
         let PartitionTarget { replicas, witness, .. } = target;
         let named = |id: &BrokerId| replicas.contains(id);
-        let (mut leaving, mut leaving_witnesses) = (BTreeSet::new(), BTreeSet::new());
+        let mut leaving = BTreeSet::new();
+        let mut leaving_witnesses = BTreeSet::new();
         if let Some(in_progress) = &self.reassignment {
             leaving.extend(in_progress.replicas.iter().chain(&in_progress.leaving).copied());
             leaving_witnesses.extend(in_progress.witness.iter().chain(&in_progress.leaving_witnesses).copied());
@@ -133,7 +135,8 @@ impl Assignment {
 
     /// The assignment after the reassignment is completed.
     pub(crate) fn completed(&self, directories: Vec<DirectoryId>) -> Self {
-        let (replicas, witness) = (self.target_replicas().to_vec(), self.target_witness());
+        let replicas = self.target_replicas().to_vec();
+        let witness = self.target_witness();
         Self { replicas, witness, directories: Vec::new(), reassignment: None }.with_directories(directories)
     }
 

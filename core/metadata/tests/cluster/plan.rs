@@ -72,25 +72,38 @@ impl Plan {
         let mut plan = Self::base(seed, profile, &mut rng);
         match profile {
             Profile::Calm => {
-                (plan.blocks, plan.crashes, plan.refusals, plan.loss) = (0, 0, 0, 0);
+                plan.blocks = 0;
+                plan.crashes = 0;
+                plan.refusals = 0;
+                plan.loss = 0;
                 plan.faults_until = 1_000_000;
             }
             Profile::Mixed => {}
             Profile::Duel => {
-                (plan.blocks, plan.crashes, plan.loss) = (300, 50, rng.pick(&[0, 50, 200]));
+                plan.blocks = 300;
+                plan.crashes = 50;
+                plan.loss = rng.pick(&[0, 50, 200]);
                 plan.commands_every = 5_000;
             }
             Profile::Crashes => {
-                (plan.blocks, plan.crashes) = (200, 700);
-                (plan.fault_every, plan.disk.1) = (40_000, rng.pick(&[5_000, 40_000]));
+                plan.blocks = 200;
+                plan.crashes = 700;
+                plan.fault_every = 40_000;
+                plan.disk.1 = rng.pick(&[5_000, 40_000]);
             }
             Profile::Wipe => (plan.blocks, plan.crashes, plan.wipes) = (200, 200, 400),
             Profile::Founding => {
-                (plan.blocks, plan.crashes, plan.wipes, plan.fault_every) = (500, 400, 300, 30_000);
+                plan.blocks = 500;
+                plan.crashes = 400;
+                plan.wipes = 300;
+                plan.fault_every = 30_000;
                 plan.faults_until = 1_500_000;
             }
             Profile::Acceptors => {
-                (plan.blocks, plan.crashes, plan.acceptors, plan.brokers) = (300, 300, 300, 5);
+                plan.blocks = 300;
+                plan.crashes = 300;
+                plan.acceptors = 300;
+                plan.brokers = 5;
             }
             Profile::Pair => (plan.brokers, plan.crashes) = (2, 400),
             Profile::Alone => (plan.brokers, plan.crashes, plan.blocks) = (1, 500, 0),
@@ -101,8 +114,12 @@ impl Plan {
     /// The options for scripted scenarios: every message and every write takes one millisecond.
     pub(crate) fn scripted(brokers: usize) -> Self {
         let mut plan = Self::draw(0, Some(Profile::Calm));
-        (plan.brokers, plan.settings, plan.faults_until) = (brokers, Settings::default(), 0);
-        (plan.delay, plan.disk, plan.session_timeout) = ((1_000, 1_000), (1_000, 1_000), 60_000_000);
+        plan.brokers = brokers;
+        plan.settings = Settings::default();
+        plan.faults_until = 0;
+        plan.delay = (1_000, 1_000);
+        plan.disk = (1_000, 1_000);
+        plan.session_timeout = 60_000_000;
         plan
     }
 

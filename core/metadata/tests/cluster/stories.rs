@@ -163,7 +163,9 @@ fn an_outage_does_not_lengthen_the_backoff() {
 fn competing_commands_are_decided_with_flushes_of_seconds_or_far_apart() {
     for (flush, delay) in [(2_000_000, 1_000), (5_000_000, 1_000), (1_000, 150_000)] {
         let mut world = cluster(3);
-        (world.plan.disk, world.plan.delay, world.keeps_trace) = ((flush, flush), (delay, delay), false);
+        world.plan.disk = (flush, flush);
+        world.plan.delay = (delay, delay);
+        world.keeps_trace = false;
         let vote = flush + 2 * delay;
         world.create(0, "first");
         world.pass(4 * vote);

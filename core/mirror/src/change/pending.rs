@@ -38,15 +38,18 @@ pub(crate) struct Pending {
 
 impl Pending {
     pub(crate) async fn read(source: &dyn Brokers, here: &dyn LocalCluster, errors: &mut Vec<Error>) -> Result<Self> {
-        let (image, read_at) = (here.image(), here.now());
+        let image = here.image();
+        let read_at = here.now();
         let cluster = source::cluster_without_topics(source).await?;
         let mirrors = mirrors(&image);
         let (groups, unread) = source::groups_in_use(source, &cluster, &names(&mirrors)).await;
         // The settings come first, and wait for no record.
         errors.extend(queues::follow(source, here, &cluster, &names(&mirrors), &groups).await.errors);
-        let (groups, is_complete) = (groups.into(), unread.is_empty());
+        let groups = groups.into();
+        let is_complete = unread.is_empty();
         errors.extend(unread);
-        let (unwritten, goals) = (BTreeSet::new(), TargetOffsets::default());
+        let unwritten = BTreeSet::new();
+        let goals = TargetOffsets::default();
         Ok(Self { image, read_at, groups, is_complete, unwritten, goals, committing: None, later: None })
     }
 
@@ -59,11 +62,13 @@ impl Pending {
         timing: Timing,
         errors: &mut Vec<Error>,
     ) -> Result<Vec<(TopicId, Vec<Option<Offset>>)>> {
-        let (cluster, mirrors) = (source::cluster(source).await?, mirrors(&here.image()));
+        let cluster = source::cluster(source).await?;
+        let mirrors = mirrors(&here.image());
         if self.later.is_none() && here.now().instant.since(self.read_at.instant) >= timing.markers {
             let mut committing = source::committing(source, &cluster).await?;
             committing.retain(|id| self.committing.as_ref().is_none_or(|earlier| earlier.contains(id)));
-            (self.later, self.committing) = (committing.is_empty().then(TargetOffsets::default), Some(committing));
+            self.later = committing.is_empty().then(TargetOffsets::default);
+            self.committing = Some(committing);
         }
         let ends = source::ends(source, &cluster, &names(&mirrors), End::High).await;
         let is_unwritten = |name: &str| {
@@ -109,7 +114,8 @@ impl Pending {
     ) -> Vec<Result<Option<String>>> {
         let image = here.image();
         let end = |partition: TopicPartition| {
-            let (topic, report) = (image.topic_by_id(partition.topic)?, reports.get(&partition)?);
+            let topic = image.topic_by_id(partition.topic)?;
+            let report = reports.get(&partition)?;
             let is_due = !has_stopped(topic, partition.partition, Some(report)) && self.has_arrived(report);
             is_due.then_some(report.end)
         };

@@ -64,7 +64,8 @@ pub(crate) async fn follow(
     topics: &[&str],
     groups: &[Group],
 ) -> Followed {
-    let (image, mut followed) = (here.image(), Followed::default());
+    let image = here.image();
+    let mut followed = Followed::default();
     // Each group has a mirror whose promotion ends the copy of its settings.
     let mut mirrors = BTreeMap::<&str, &str>::new();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {
@@ -138,7 +139,8 @@ fn check(image: &Image, id: &str, values: &Values) -> std::result::Result<bool, 
 
 fn command(id: &str, values: &Values) -> Command {
     let values = values.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-    let (resource, operation) = (ConfigResource::Group(id.to_owned()), ConfigOperation::Replace(values));
+    let resource = ConfigResource::Group(id.to_owned());
+    let operation = ConfigOperation::Replace(values);
     Command::SetConfigs(SetConfigs { resources: vec![ResourceChange { resource, operation }], validate_only: false })
 }
 

@@ -63,7 +63,8 @@ pub(crate) fn followed_acls(scope: &Scope) -> impl Fn(&Acl) -> bool {
         let topics = scope.image.topics().filter(|topic| scope.has_adopted(topic) && topic.is_mirror() == is_mirror);
         topics.map(|topic| topic.name.to_string()).collect()
     };
-    let (mirrors, promoted) = (named(true), named(false));
+    let mirrors = named(true);
+    let promoted = named(false);
     move |acl| {
         let prefix = match (acl.resource_type, acl.pattern_type, acl.resource_name.as_str()) {
             (ResourceType::Topic, PatternType::Literal, WILDCARD) => "",
@@ -107,7 +108,8 @@ async fn read_acls(
 /// names such a fence, but two images share a topic's `Arc` only if nothing has changed that topic.
 #[mutation(CopyPassingFence => false)]
 fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Scope) -> bool {
-    let (ours, follows) = (after.image.security(), followed_acls(after));
+    let ours = after.image.security();
+    let follows = followed_acls(after);
     let is_new = |acl: Acl| acls.contains(&acl) && !ours.acls().contains(&acl) && follows(&acl);
     let kinds = [FenceAcl::AllowAll, FenceAcl::DenyWrite, FenceAcl::Probe];
     after.image.unsorted_topics().any(|topic| {
@@ -120,7 +122,8 @@ fn may_hide_fence(acls: &BTreeSet<Acl>, before: &Image, after: &Scope) -> bool {
 /// Adds the source's new ACLs, and removes the copies of those that it has deleted.
 pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn LocalCluster, before: &Scope) -> Result<()> {
     let Some((theirs, after)) = read_acls(source, here, before).await? else { return Ok(()) };
-    let (ours, follows) = (after.image.security(), followed_acls(&after));
+    let ours = after.image.security();
+    let follows = followed_acls(&after);
     let added = theirs.iter().filter(|acl| !ours.acls().contains(acl)).map(|acl| (acl, true));
     let removed = ours.copied_acls().filter(|acl| !theirs.contains(acl)).map(|acl| (acl, false));
     let mut changes: Vec<(&Acl, bool)> = added.chain(removed).filter(|(acl, _)| follows(acl)).collect();

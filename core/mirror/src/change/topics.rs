@@ -81,7 +81,8 @@ pub(crate) async fn read(
     names: &[&str],
 ) -> Result<DesiredState> {
     let carrier = SettingsCopier::new(image);
-    let (mut wanted, mut left_out) = (DesiredState::default(), BTreeMap::<_, Vec<String>>::new());
+    let mut wanted = DesiredState::default();
+    let mut left_out = BTreeMap::<_, Vec<String>>::new();
     // Each request lets the thread do other work, and bounds the settings in memory.
     for names in names.chunks(source::ITEMS_PER_REQUEST) {
         for (&name, config) in names.iter().zip(source::configs(source, cluster, names).await?) {
@@ -134,7 +135,8 @@ pub(crate) async fn follow(
     let all = before.clone();
     before.retain(|topic| !doubted.contains_key(&topic.name));
     follow_queues(source, here, &scope.image, &before).await?;
-    let (mut batches, mut partitions) = (Vec::<Vec<MirrorTopic>>::new(), 0_i32);
+    let mut batches = Vec::<Vec<MirrorTopic>>::new();
+    let mut partitions = 0_i32;
     for &topic in &before {
         partitions = partitions.saturating_add(topic.partitions);
         match batches.last_mut() {
@@ -188,8 +190,10 @@ async fn doubted(
     if mirrors.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let (cluster, first) = (source::cluster(source).await?, here.reports().await);
-    let (deadline, mut reports) = (here.now().instant.after(timing.retry_budget / 2), first.clone());
+    let cluster = source::cluster(source).await?;
+    let first = here.reports().await;
+    let deadline = here.now().instant.after(timing.retry_budget / 2);
+    let mut reports = first.clone();
     loop {
         let doubt = |topic: &&Topic| {
             let mut all = (0..topic.partition_count()).map(|number| TopicPartition::new(topic.id, number));

@@ -157,7 +157,8 @@ impl<'a> Importer<'a> {
     /// Notes the progress, and imports the waiting offsets unless a partition holds them back.
     async fn settle(&mut self, errors: &mut Vec<Error>) {
         let Some(waiting) = &self.waiting else { return };
-        let (reports, image) = (self.here.reports().await, self.here.image());
+        let reports = self.here.reports().await;
+        let image = self.here.image();
         // A forced promotion has stopped its copy, so records for which these offsets wait may never arrive.
         let is_promoted = |topic: &Arc<Topic>| image.topic_by_id(topic.id).is_some_and(|now| !now.is_mirror());
         if mirrors(&waiting.image).iter().any(is_promoted) {
@@ -165,7 +166,9 @@ impl<'a> Importer<'a> {
             self.findings.borrow_mut().offsets_wait_for = None;
             return;
         }
-        let (mirrors, mut copied, mut holder) = (mirrors(&image), Vec::new(), None);
+        let mirrors = mirrors(&image);
+        let mut copied = Vec::new();
+        let mut holder = None;
         for topic in &mirrors {
             match waiting.behind(topic, &reports) {
                 None if !is_copied(topic) && copied.len() < TOPICS_PER_NOTE => copied.push(topic.id),
@@ -202,7 +205,8 @@ impl<'a> Importer<'a> {
         let imported = results.iter().flatten().count();
         if imported > 0 || waiting.groups.iter().all(|group| group.offsets.is_empty()) {
             let mut findings = self.findings.borrow_mut();
-            (findings.imported_at, findings.groups) = (Some(waiting.read_at.wall), imported);
+            findings.imported_at = Some(waiting.read_at.wall);
+            findings.groups = imported;
             findings.moved_groups = results.iter().flatten().flatten().cloned().collect();
         }
         errors.extend(results.into_iter().filter_map(Result::err));

@@ -26,7 +26,8 @@ pub fn run<'a>(
 ) -> LocalBoxFuture<'a, ()> {
     Box::pin(async move {
         let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
-        let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
+        let mut importer = Importer::new(source, here, timing, &rounds.findings);
+        let mut watch = Watch::default();
         let mut fences = FenceGuard::default();
         join3(
             rounds.repeat(0, async |errors| follow(source, here, timing, &rounds.findings, errors).await),
@@ -55,7 +56,8 @@ struct Rounds<'a> {
 impl Rounds<'_> {
     async fn repeat(&self, duty: usize, mut round: impl AsyncFnMut(&mut Vec<Error>) -> Result<()>) {
         loop {
-            let (next, mut errors) = (self.here.now().instant.after(self.timing.round), Vec::new());
+            let next = self.here.now().instant.after(self.timing.round);
+            let mut errors = Vec::new();
             let result = round(&mut errors).await;
             errors.extend(result.err());
             self.errors.borrow_mut()[duty] = errors;
@@ -66,7 +68,8 @@ impl Rounds<'_> {
     }
 
     fn publish(&self) {
-        let (errors, mut findings) = (lines(self.errors.borrow().iter().flatten()), self.findings.borrow_mut());
+        let errors = lines(self.errors.borrow().iter().flatten());
+        let mut findings = self.findings.borrow_mut();
         for error in errors.iter().filter(|error| !findings.errors.contains(error)) {
             tracing::warn!("a step of the link has failed: {error}");
         }
@@ -107,6 +110,7 @@ async fn follow(
     let mut findings = findings.borrow_mut();
     findings.read_at = Some(scope.reading.at);
     findings.existing = scope.existing(&cluster);
-    (findings.left_out, findings.hidden) = (wanted.left_out, lines(&hidden));
+    findings.left_out = wanted.left_out;
+    findings.hidden = lines(&hidden);
     Ok(())
 }

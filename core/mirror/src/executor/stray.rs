@@ -65,7 +65,8 @@ impl Watch {
         let ends = source::ends(source, &cluster, &names(&topics), End::High).await;
         for topic in &topics {
             for index in (0..).take(cluster.topics.get(&*topic.name).map_or(0, |theirs| theirs.leaders.len())) {
-                let (at, origin) = (TopicPartition::new(topic.id, index), cluster.origin_of(topic));
+                let at = TopicPartition::new(topic.id, index);
+                let origin = cluster.origin_of(topic);
                 let offsets = async {
                     let to = ends.of(&topic.name, index)?;
                     // All records are stray in a topic or partition that the source has created since the promotion.
@@ -94,7 +95,8 @@ impl Watch {
 
     fn add(&mut self, at: TopicPartition, stray: Stray) {
         if let Some((known, has_grown)) = self.found.get_mut(&at) {
-            (*has_grown, known.to) = (stray.to > known.to, known.to.max(stray.to));
+            *has_grown = stray.to > known.to;
+            known.to = known.to.max(stray.to);
             return;
         }
         let Stray { topic, partition, from, to } = &stray;
@@ -144,7 +146,8 @@ async fn pass(
 ) -> Result<bool> {
     const MAX_BYTES: i32 = 64 << 10;
     let ask = LeaderClient { brokers: source, leaders: &|_, _| leader, retry_budget: RetryBudget::NONE };
-    let (from, reads) = (*next, [Read { partition, offset: *next, last_epoch: -1, max_bytes: MAX_BYTES }]);
+    let from = *next;
+    let reads = [Read { partition, offset: *next, last_epoch: -1, max_bytes: MAX_BYTES }];
     let limits = FetchLimits { max_bytes: MAX_BYTES, wait: Duration::ZERO, is_committed: false };
     let mut rest = match ask.fetch(&topic.name, &reads, limits).await.answers.remove(0) {
         Ok(data) => upgrade(data.records.unwrap_or_default()),

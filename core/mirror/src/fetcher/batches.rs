@@ -53,7 +53,8 @@ pub(super) struct Run {
 /// Takes the batches after our `end`, within the source's log start and high watermark. A bad batch ends the run, and
 /// is an error once it comes first.
 pub(super) fn run(mut bytes: Bytes, end: Offset, start: Offset, high_watermark: Offset) -> Result<Run, Stop> {
-    let (mut run, mut size) = (Run { batches: Bytes::new(), upto: end, epoch: None, compacted_at: None }, 0);
+    let mut run = Run { batches: Bytes::new(), upto: end, epoch: None, compacted_at: None };
+    let mut size = 0;
     loop {
         let due = run.upto.max(start);
         let header = match first(&bytes[size..], due) {
@@ -78,12 +79,14 @@ pub(super) fn run(mut bytes: Bytes, end: Offset, start: Offset, high_watermark: 
             if header.base_offset > due || header.records <= header.last_offset_delta {
                 run.compacted_at.get_or_insert(due);
             }
-            (run.upto, run.epoch) = (next, Some(header.leader_epoch).filter(|epoch| header.records > 0 && *epoch >= 0));
+            run.upto = next;
+            run.epoch = Some(header.leader_epoch).filter(|epoch| header.records > 0 && *epoch >= 0);
         }
     }
     // An empty log has no batch that would carry us to its start.
     if start == high_watermark && start > run.upto {
-        (run.upto, run.epoch) = (start, None);
+        run.upto = start;
+        run.epoch = None;
     }
     run.batches = bytes.split_to(size);
     Ok(run)

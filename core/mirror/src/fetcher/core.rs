@@ -101,7 +101,8 @@ impl Core for MirrorFetcher {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        (self.now, self.wall) = (now.instant, now.wall);
+        self.now = now.instant;
+        self.wall = now.wall;
         match event {
             Event::Tick => {
                 self.find_mirrors();
@@ -149,9 +150,11 @@ impl MirrorFetcher {
     pub fn reports(&self) -> Vec<Report> {
         let image = self.directory.image();
         let report = |(topic, view, epoch): (&Arc<Topic>, Arc<PartitionView>, LeaderEpoch)| {
-            let (adopted, number) = (topic.adopted.as_ref()?, view.partition.partition);
+            let adopted = topic.adopted.as_ref()?;
+            let number = view.partition.partition;
             let known = self.partitions.get(&(Arc::clone(&topic.name), number)).filter(|one| one.topic.id == topic.id);
-            let (progress, following) = (known.map(|one| &one.progress), known.filter(|_| topic.is_mirror()));
+            let progress = known.map(|one| &one.progress);
+            let following = known.filter(|_| topic.is_mirror());
             let stop = adopted.stopped.get(&number).copied().or_else(|| following?.stop(self.now));
             let is_behind = |one: &&Partition| one.progress.source_end > Some(view.log.log_end());
             let pause = following.filter(is_behind).and_then(|one| one.lack_of_space.clone());
@@ -188,7 +191,8 @@ impl MirrorFetcher {
         let image = self.directory.image();
         if self.bytes_per_second != image.adopt_bytes_per_second() {
             // Under a very low limit, one batch uses up days.
-            (self.bytes_per_second, self.paid_at) = (image.adopt_bytes_per_second(), self.now);
+            self.bytes_per_second = image.adopt_bytes_per_second();
+            self.paid_at = self.now;
         }
         let source = image.link().map(|link| &link.cluster_id);
         let mut former = std::mem::take(&mut self.partitions);
@@ -198,7 +202,8 @@ impl MirrorFetcher {
             }
             let key = (Arc::clone(&topic.name), view.partition.partition);
             let old = former.get(&key).filter(|old| Arc::ptr_eq(&old.view, &view));
-            let (is_same, stop) = (old.is_some_and(|old| old.epoch == epoch), old.and_then(|old| old.final_stop));
+            let is_same = old.is_some_and(|old| old.epoch == epoch);
+            let stop = old.and_then(|old| old.final_stop);
             let kept = is_same.then(|| former.remove(&key)).flatten();
             let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
             self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
@@ -213,8 +218,11 @@ impl MirrorFetcher {
 
     /// Begins the attempts that are due, updates the progress, and proposes the findings that the metadata lack.
     fn tend(&mut self, out: &mut Vec<Effect>) {
-        let (now, mut stops, mut jobs) = (self.now, Vec::new(), Vec::new());
-        let (mut disks, mut gaps) = (Disks::new(&self.directory), Vec::new());
+        let now = self.now;
+        let mut stops = Vec::new();
+        let mut jobs = Vec::new();
+        let mut disks = Disks::new(&self.directory);
+        let mut gaps = Vec::new();
         for (key, partition) in &mut self.partitions {
             let lack = partition.follows().then(|| disks.lack(&partition.topic, key.1)).flatten();
             partition.set_lack_of_space(now, lack);
@@ -352,7 +360,8 @@ impl MirrorFetcher {
     }
 
     fn fetched(&mut self, now: Now, broker: i32, sent: Now, response: FetchResponse, out: &mut Vec<Effect>) {
-        let (session, sent_at) = (self.sessions.of(broker), sent.wall);
+        let session = self.sessions.of(broker);
+        let sent_at = sent.wall;
         session.continue_with(response.session_id);
         // A throttled response is empty whatever the partitions hold.
         if response.throttle_time_ms > 0 && response.responses.is_empty() {
@@ -363,8 +372,8 @@ impl MirrorFetcher {
         for topic in response.responses {
             let Some(name) = self.sessions.of(broker).name_of(&topic) else { continue };
             for data in topic.partitions {
-                let (key, size) =
-                    ((Arc::clone(&name), data.partition_index), data.records.as_ref().map_or(0, |bytes| bytes.len()));
+                let key = (Arc::clone(&name), data.partition_index);
+                let size = data.records.as_ref().map_or(0, |bytes| bytes.len());
                 received += size as u64;
                 let Some(need) = self.sessions.of(broker).answered(&key, size > 0) else { continue };
                 let Some(partition) = self.partitions.get_mut(&key).filter(|one| one.need() == Some((broker, need)))

@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn steady_deletions_wait_for_the_whole_delay_in_few_entries() {
-        let (mut deletions, mut now) = (Deletions::default(), Instant::ZERO);
+        let mut deletions = Deletions::default();
+        let mut now = Instant::ZERO;
         for second in 1..1_000 {
             now = now.after(Duration::from_secs(1));
             let start = deletions.follow(now, second, Duration::from_secs(160));

@@ -153,7 +153,8 @@ impl Partition {
 
     /// The next request, and the broker that gets it.
     pub(super) fn need(&self) -> Option<(i32, NextRequest)> {
-        let (route, ask) = (self.route?, self.ask?);
+        let route = self.route?;
+        let ask = self.ask?;
         let topic_id = self.topic.adopted.as_ref()?.source_id.map(|id| id.0).unwrap_or_default();
         let need = NextRequest { attempt: self.attempt, topic_id, leader_epoch: route.epoch, ask };
         (self.follows() && self.uncommitted.is_below(Uncommitted::OF_PARTITION)).then_some((route.broker, need))
@@ -164,7 +165,9 @@ impl Partition {
             Ok(new) if self.route.is_some_and(|old| old == new || old.epoch > new.epoch) => {}
             Ok(new) => {
                 self.standing_stop.take_if(|(stop, _)| matches!(stop, Stop::Gone | Stop::Recreated | Stop::EpochsMet));
-                (self.route, self.ask, self.is_confirmed) = (Some(new), None, false);
+                self.route = Some(new);
+                self.ask = None;
+                self.is_confirmed = false;
             }
             Err(NoRoute::Refused(code)) => self.refused(now, code),
             Err(NoRoute::Stopped(stop)) => {
@@ -195,7 +198,9 @@ impl Partition {
             }
         };
         self.last_epoch = self.last_epoch.filter(|_| end == self.end);
-        (self.attempt, self.end, self.start) = (attempt, end, self.view.log.log_start());
+        self.attempt = attempt;
+        self.end = end;
+        self.start = self.view.log.log_start();
         self.ask = Some(Ask::Batches(end - Offset::from(self.unchecked.is_some()), self.last_epoch));
         None
     }
@@ -266,14 +271,18 @@ impl Partition {
         } else if let Some(at) = run.compacted_at.filter(|_| self.is_stale(now.wall)) {
             return Err(Stop::Stale(at));
         }
-        (self.held_in, self.short_in, self.is_confirmed) = (Some(epoch), None, true);
+        self.held_in = Some(epoch);
+        self.short_in = None;
+        self.is_confirmed = true;
         let at = std::mem::replace(&mut self.end, run.upto);
         if run.upto > at || start > at {
             self.last_epoch = run.epoch;
         }
         self.ask = Some(Ask::Batches(run.upto.max(start), self.last_epoch));
         if is_paused {
-            (self.ask, self.not_before, self.confirmed_at) = (None, now.instant.after(PAUSED), Some(sent_at));
+            self.ask = None;
+            self.not_before = now.instant.after(PAUSED);
+            self.confirmed_at = Some(sent_at);
         }
         let start = self.delayed_start(now.instant, at, start, run.compacted_at.is_some());
         if run.upto == at && start <= self.start {
@@ -284,7 +293,8 @@ impl Partition {
         }
         self.start = self.start.max(start);
         self.uncommitted.add(run.batches.len());
-        let (leader_epoch, deadline) = (self.epoch, now.instant.after(COMMIT_TIMEOUT));
+        let leader_epoch = self.epoch;
+        let deadline = now.instant.after(COMMIT_TIMEOUT);
         Ok(Some(SourceBatches {
             leader_epoch,
             at,
@@ -325,7 +335,8 @@ impl Partition {
     /// start of a first copy were gone before the link.
     #[mutation(ForgetGap => false)]
     fn waits_for_note(&mut self, start: Offset) -> bool {
-        let (gap, number) = (self.end..start, self.view.partition.partition);
+        let gap = self.end..start;
+        let number = self.view.partition.partition;
         let Some(adopted) = self.topic.adopted.as_deref().filter(|_| !gap.is_empty()) else { return false };
         if adopted.has_gap(number, &gap)
             || !(self.end > 0 || self.held_in.is_some() || adopted.counts_from_zero(number))
@@ -334,7 +345,9 @@ impl Partition {
             return false;
         }
         if self.gap.as_ref() != Some(&gap) {
-            let (topic, from, to) = (&*self.topic.name, gap.start, gap.end - 1);
+            let topic = &*self.topic.name;
+            let from = gap.start;
+            let to = gap.end - 1;
             tracing::warn!(
                 topic,
                 partition = number,
@@ -351,7 +364,8 @@ impl Partition {
 
     /// The gap that the metadata lack. An empty log leaves no trace of its first fetch, so it has the gap `0..0`.
     pub(super) fn unnoted_gap(&self) -> Option<Range<Offset>> {
-        let (adopted, number) = (self.topic.adopted.as_deref()?, self.view.partition.partition);
+        let adopted = self.topic.adopted.as_deref()?;
+        let number = self.view.partition.partition;
         let is_at_zero = self.notes_gaps && self.end == 0 && self.held_in.is_some() && self.topic.is_mirror();
         let gap = self.gap.clone().filter(|gap| !adopted.has_gap(number, gap));
         gap.or_else(|| (is_at_zero && !adopted.counts_from_zero(number)).then_some(0..0))
@@ -390,7 +404,8 @@ impl Partition {
     }
 
     const fn look_up(&mut self, ask: Ask) {
-        (self.ask, self.is_confirmed) = (Some(ask), false);
+        self.ask = Some(ask);
+        self.is_confirmed = false;
     }
 
     /// Takes the partition's part of a ListOffsets response.
@@ -400,7 +415,9 @@ impl Partition {
             _ if offset < 0 => self.refused(now, ErrorCode::OffsetNotAvailable),
             // The source has deleted all that we have, so nothing is left to compare.
             Ask::Start if offset > self.end || (offset == self.end && self.can_compare()) => {
-                (self.unchecked, self.last_epoch, self.ask) = (None, None, Some(Ask::Batches(offset, None)));
+                self.unchecked = None;
+                self.last_epoch = None;
+                self.ask = Some(Ask::Batches(offset, None));
             }
             Ask::Start => {
                 // Kafka also answers "out of range" if it does not know the epoch.
@@ -447,12 +464,17 @@ impl Partition {
     }
 
     fn succeeded(&mut self) {
-        (self.failures, self.error, self.standing_stop) = (0, None, None);
+        self.failures = 0;
+        self.error = None;
+        self.standing_stop = None;
     }
 
     fn stop_for_good(&mut self, stop: Stop) {
         tracing::error!(topic = &*self.topic.name, partition = self.view.partition.partition, "a mirror stops: {stop}");
-        (self.final_stop, self.ask, self.unchecked, self.is_confirmed) = (Some(stop), None, None, false);
+        self.final_stop = Some(stop);
+        self.ask = None;
+        self.unchecked = None;
+        self.is_confirmed = false;
     }
 
     fn stand(&mut self, now: Instant, stop: Stop) {
@@ -482,6 +504,9 @@ impl Partition {
     /// Ends the attempt.
     pub(super) fn pause(&mut self, now: Instant) {
         self.not_before = now.after(BACKOFF * (1 << self.failures));
-        (self.ask, self.unchecked, self.is_confirmed, self.failures) = (None, None, false, (self.failures + 1).min(3));
+        self.ask = None;
+        self.unchecked = None;
+        self.is_confirmed = false;
+        self.failures = (self.failures + 1).min(3);
     }
 }

@@ -41,7 +41,8 @@ impl Progress {
         let (since, ours, theirs) = *self.window.get_or_insert((now, end, source_end));
         if now.since(since) >= WINDOW {
             let rate = |offsets: Offset| (offsets as f64 / now.since(since).as_secs_f64()).ceil() as u64;
-            (self.copied_per_second, self.added_per_second) = (rate(end - ours), rate(source_end - theirs));
+            self.copied_per_second = rate(end - ours);
+            self.added_per_second = rate(source_end - theirs);
             self.window = Some((now, end, source_end));
         }
     }

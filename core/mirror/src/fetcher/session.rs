@@ -103,7 +103,8 @@ impl Session {
     }
 
     pub(super) fn fetch(&mut self, max_bytes: i32, mut wait: Duration) -> FetchRequest {
-        let (mut listed, mut forgotten) = (Vec::new(), Vec::new());
+        let mut listed = Vec::new();
+        let mut forgotten = Vec::new();
         let mut known = BTreeMap::new();
         if self.id == 0 {
             known = std::mem::take(&mut self.sent);
@@ -115,7 +116,8 @@ impl Session {
             self.changed.extend(by_name.map(|(key, _)| key.clone()));
         }
         for key in std::mem::take(&mut self.changed) {
-            let (sent, wanted) = (self.sent.remove(&key), self.wanted.get(&key).copied());
+            let sent = self.sent.remove(&key);
+            let wanted = self.wanted.get(&key).copied();
             match (sent, wanted) {
                 (Some(sent), None) => forgotten.push((key, sent)),
                 // The source repeats its ends only for a partition that is new in the session.
@@ -167,7 +169,8 @@ impl Session {
 
     /// Goes on with the session `id`. After 0, the next fetch lists all partitions, and asks for a new session.
     pub(super) fn continue_with(&mut self, id: i32) {
-        (self.id, self.epoch) = (id, if id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) });
+        self.id = id;
+        self.epoch = if id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
     }
 
     /// Notes that the fetch that was sent at this time has its response.

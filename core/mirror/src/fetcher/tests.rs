@@ -115,8 +115,11 @@ pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
 }
 
 pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory> {
-    let (id, directory, role) = (BrokerId(1), DirectoryId::from_u128(1), BrokerRole::Data);
-    let (endpoints, feature_level) = (Vec::new(), FEATURE_LEVEL + 1);
+    let id = BrokerId(1);
+    let directory = DirectoryId::from_u128(1);
+    let role = BrokerRole::Data;
+    let endpoints = Vec::new();
+    let feature_level = FEATURE_LEVEL + 1;
     let broker = Broker {
         id,
         rack: None,
@@ -144,7 +147,8 @@ pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory
     decide(&directory, Command::Adoption(AdoptionCommand::Link(link)));
     let configs = [("cleanup.policy", policy), ("delete.retention.ms", "60000")];
     let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let (name, source_id) = ("t".to_owned(), Some(TopicId(ID)));
+    let name = "t".to_owned();
+    let source_id = Some(TopicId(ID));
     let topic = MirrorTopic { name, source_id, partitions: 1, replication_factor: 1, leader_epoch: 0, configs };
     let reading = Reading { cluster_id: "k".into(), epoch: directory.image().epoch(), at: 0 };
     decide(&directory, Command::Adoption(AdoptionCommand::Mirror(reading, vec![topic])));
@@ -171,15 +175,16 @@ impl World {
 
     fn of(directory: Arc<Directory>) -> Self {
         let id = BrokerId(1);
-        let (partition, now) = (TopicPartition::new(directory.image().topic("t").unwrap().id, 0), Now::default());
+        let partition = TopicPartition::new(directory.image().topic("t").unwrap().id, 0);
+        let now = Now::default();
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
         let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
         let (log, _) = Log::open(&disk, Path::new("log"), partition, LogConfig::default(), &known, now).unwrap();
         let view = Arc::new(PartitionView::new(partition, log.view()));
         view.set_leadership(Leadership { epoch: 1, leader: Some(id), is_own: true });
         directory.publish(view);
-        let (source, fetcher) =
-            (Source { id: Some(ID), ..Source::default() }, MirrorFetcher::new(Arc::clone(&directory)));
+        let source = Source { id: Some(ID), ..Source::default() };
+        let fetcher = MirrorFetcher::new(Arc::clone(&directory));
         Self { now, directory, fetcher, log, start: 0, source, events: VecDeque::new(), held: None }
     }
 
@@ -247,11 +252,13 @@ fn an_idle_mirror_stays_level_and_follows_the_log_start() {
 #[test]
 fn a_mirror_skips_deleted_records_to_the_middle_of_a_batch_or_to_an_empty_log() {
     let mut world = World::new(&[0]);
-    (world.source.start, world.source.batches) = (21, vec![batch(20, "new")]);
+    world.source.start = 21;
+    world.source.batches = vec![batch(20, "new")];
     assert_eq!((world.end_and_stop(), world.start), ((22, None), 21));
     for start in [22, 50] {
         world.restart();
-        (world.source.start, world.source.batches) = (start, Vec::new());
+        world.source.start = start;
+        world.source.batches = Vec::new();
         assert_eq!((world.end_and_stop(), world.start), ((start, None), start));
     }
 }
@@ -310,7 +317,8 @@ fn the_metadata_of_the_source_stop_a_mirror_while_they_say_so() {
         (Some(ID), 0, None),
     ];
     for (id, epoch, stop) in cases {
-        (world.source.id, world.source.epoch) = (id, epoch);
+        world.source.id = id;
+        world.source.epoch = epoch;
         assert_eq!(world.end_and_stop(), (2, stop));
     }
 }
@@ -332,17 +340,20 @@ fn a_corrupt_batch_is_not_copied_and_an_old_one_is_converted() {
 #[test]
 fn records_that_went_before_their_copy_are_noted_unless_they_went_before_the_link() {
     let mut world = World::new(&[0]);
-    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    world.source.start = 20;
+    world.source.batches = vec![batch(20, "new")];
     assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![(2, 20)]));
 
     let mut world = World::unstarted();
-    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    world.source.start = 20;
+    world.source.batches = vec![batch(20, "new")];
     assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![]));
 
     let mut world = World::unstarted();
     world.run();
     world.restart();
-    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    world.source.start = 20;
+    world.source.batches = vec![batch(20, "new")];
     assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![(0, 20)]), "an earlier leader saw offset 0");
 }
 
@@ -388,7 +399,8 @@ fn a_higher_rate_applies_at_once() {
 #[test]
 fn a_partition_without_commits_fetches_up_to_its_limit() {
     let mut world = World::new(&[]);
-    (world.source.batches, world.held) = ((0..100).map(|at| batch(at * 2, "new")).collect(), Some(Vec::new()));
+    world.source.batches = (0..100).map(|at| batch(at * 2, "new")).collect();
+    world.held = Some(Vec::new());
     world.run();
     let held = world.held.take().unwrap();
     assert_eq!(held.len(), 64);
@@ -443,7 +455,8 @@ fn records_outlast_their_deletion_at_the_source_unless_a_gap_may_hide_tombstones
         let mut world = World::of(mirrored_with(policy, config));
         world.source.batches = vec![batch(0, "old"), batch(2, "old")];
         world.run();
-        (world.source.start, world.source.batches) = (start, Vec::new());
+        world.source.start = start;
+        world.source.batches = Vec::new();
         for expected in [kept_from, start] {
             assert_eq!((world.end_and_stop(), world.start), ((start, None), expected), "{policy}");
         }
@@ -470,7 +483,8 @@ fn a_new_leader_keeps_no_keys_from_before_a_gap() {
     let mut world = World::of(mirrored("compact,delete"));
     world.source.batches = vec![batch(0, "old")];
     world.run();
-    (world.source.start, world.source.batches) = (8, vec![batch(8, "new")]);
+    world.source.start = 8;
+    world.source.batches = vec![batch(8, "new")];
     world.run();
     world.restart();
     world.start = 0;

@@ -81,7 +81,8 @@ impl<'a> Reader<'a> {
 
     /// Visits the remaining visible records of the range. Returns whether none of its offsets lacks a record.
     pub(super) async fn visit(mut self, mut visit: impl FnMut(Offset, &RawRecord<'_>)) -> Result<bool> {
-        let (range, mut found) = (self.unread.clone(), 0);
+        let range = self.unread.clone();
+        let mut found = 0;
         while let Some(batch) = self.peek().await? {
             found += i64::from(batch.header.records);
             self.records(&batch, |offset, record| {
@@ -96,7 +97,9 @@ impl<'a> Reader<'a> {
 
     /// Returns a response that moves the reader on.
     async fn fetch(&self) -> Result<PartitionData> {
-        let (name, at, is_open) = (&*self.partition.topic.name, self.unread.start, self.unread.end == OPEN_END);
+        let name = &*self.partition.topic.name;
+        let at = self.unread.start;
+        let is_open = self.unread.end == OPEN_END;
         let leaders = &|_: &str, _| self.side.leader(self.partition);
         let ask = LeaderClient { brokers: self.side.brokers, leaders, retry_budget: RetryBudget::NONE };
         let reads = [Read { partition: self.partition.number, offset: at, last_epoch: -1, max_bytes: FETCH_BYTES }];
@@ -121,7 +124,8 @@ impl<'a> Reader<'a> {
 
     fn take(&mut self, data: PartitionData) -> Result<()> {
         if data.error_code != 0 {
-            (self.unread.start, self.skipped_to) = (data.log_start_offset, Some(data.log_start_offset));
+            self.unread.start = data.log_start_offset;
+            self.skipped_to = Some(data.log_start_offset);
             return Ok(());
         }
         let before = self.unread.clone();
@@ -129,7 +133,8 @@ impl<'a> Reader<'a> {
             self.unread.end = data.high_watermark;
         }
         let mut bytes = upgrade(data.records.unwrap_or_default());
-        let (mut aborted, mut aborting) = (data.aborted_transactions.unwrap_or_default(), BTreeSet::new());
+        let mut aborted = data.aborted_transactions.unwrap_or_default();
+        let mut aborting = BTreeSet::new();
         aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         while let Ok(Some(header)) = first(&bytes, self.unread.start) {
             while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
@@ -139,7 +144,8 @@ impl<'a> Reader<'a> {
                 aborting.remove(&header.producer_id);
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
-            let (bytes, is_visible) = (bytes.split_to(header.size()), !header.is_control() && !is_aborted);
+            let bytes = bytes.split_to(header.size());
+            let is_visible = !header.is_control() && !is_aborted;
             if header.records > 0 && header.last_offset() >= self.unread.start && header.base_offset < self.unread.end {
                 self.batches.push_back(Batch { header, bytes, is_visible });
             }

@@ -60,7 +60,8 @@ impl<'a> Side<'a> {
 
     /// Repeats an idempotent `attempt` with fresh metadata while its error may pass. The last error names the cluster.
     pub(super) async fn write<T>(&self, attempt: impl AsyncFn() -> Answer<T, Error>) -> Answer<T, Error> {
-        let (here, mut has_failed) = (self.job.here, false);
+        let here = self.job.here;
+        let mut has_failed = false;
         let answer = RetryBudget::new(here, TIMEOUT).write(true, async || {
             if std::mem::replace(&mut has_failed, true) {
                 self.refresh().await;
@@ -125,7 +126,8 @@ impl<'a> Side<'a> {
     pub(super) async fn pace(&self, bytes: usize) {
         let here = self.job.here;
         if let Some(rate) = here.image().adopt_bytes_per_second().filter(|_| self.is_source) {
-            let (now, cost) = (here.now().instant, Duration::from_micros(bytes as u64 * 1_000_000 / rate.max(1)));
+            let now = here.now().instant;
+            let cost = Duration::from_micros(bytes as u64 * 1_000_000 / rate.max(1));
             let turn = self.busy_until.get().max(now);
             self.busy_until.set(turn.after(cost));
             here.sleep(turn.since(now)).await;

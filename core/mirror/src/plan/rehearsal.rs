@@ -57,7 +57,8 @@ async fn oversized(copy: &Rehearsal<'_>, groups: &[&Group]) -> Vec<Error> {
     let record = batch.unwrap_or(usize::MAX).saturating_sub(FRAME_BYTES);
     let refusal = |group: &&Group| {
         group.offsets.iter().find_map(|((topic, index), committed)| {
-            let (id, most) = (&group.id, Import::max_metadata_bytes(record, &group.id, topic));
+            let id = &group.id;
+            let most = Import::max_metadata_bytes(record, &group.id, topic);
             let text = || format!("the offset of group {id} in {topic}-{index} has over {most} bytes of metadata");
             (committed.metadata.len() > most).then(|| Error::refused(text()))
         })

@@ -129,10 +129,13 @@ impl Standstill<'_> {
     pub(super) async fn carry(&self, read: u64, checks: &mut CheckResults<'_>) -> Option<Carry> {
         let mut open = self.open(checks);
         let (ids, obstacle) = self.read_in_time(!open.is_empty(), checks).await;
-        let (mut imports, mut carried, mut count) = (Vec::new(), BTreeMap::new(), 0);
+        let mut imports = Vec::new();
+        let mut carried = BTreeMap::new();
+        let mut count = 0;
         let is_whole = ordinary(self.cluster).all(|name| self.mirrors.contains_key(name));
         for (id, mut state) in ids.states {
-            let (records, mut is_carried) = (open.remove(&state.producer.id), state.state.is_idle());
+            let records = open.remove(&state.producer.id);
+            let mut is_carried = state.state.is_idle();
             let is_ours = !is_carried && state.topics.iter().any(|(name, _)| self.mirrors.contains_key(&**name));
             // The source does not tell the topics of such offsets, so they may belong to an application that stays.
             let has_only_offsets = state.state == TransactionState::Ongoing
@@ -257,7 +260,8 @@ impl Standstill<'_> {
         if state.state != TransactionState::Ongoing {
             return Err(format!("it is {} at the source, and lacks markers", state.state.name()));
         }
-        let (mut parts, mut epochs) = (Vec::new(), BTreeSet::from([state.producer.epoch]));
+        let mut parts = Vec::new();
+        let mut epochs = BTreeSet::from([state.producer.epoch]);
         for (name, numbers) in &state.topics {
             let topic = self.mirrors.get(&**name).ok_or_else(|| stays_behind(name))?;
             for &partition in numbers {
@@ -283,7 +287,8 @@ impl Standstill<'_> {
         let names: BTreeMap<TopicId, &str> = self.mirrors.iter().map(|(name, topic)| (topic.id, *name)).collect();
         for (producer, records) in open {
             for (at, (_, first)) in records {
-                let (name, number) = (names.get(&at.topic).copied().unwrap_or_default(), at.partition);
+                let name = names.get(&at.topic).copied().unwrap_or_default();
+                let number = at.partition;
                 let case = format!("producer {producer} in {name}-{number} from offset {first} ({cause})");
                 checks.add(Condition::LostTransactions, [case]);
             }

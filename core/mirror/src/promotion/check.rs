@@ -39,8 +39,9 @@ pub(super) async fn check<'a>(
     timing: Timing,
     order: PromotionOrder<'a>,
 ) -> (Vec<Arc<Topic>>, Option<Carry>, CheckResults<'a>) {
-    let (start, limit, checks) =
-        (here.now().instant, timing.still + timing.retry_budget, CheckResults::new(Step::Promote, order.waived));
+    let start = here.now().instant;
+    let limit = timing.still + timing.retry_budget;
+    let checks = CheckResults::new(Step::Promote, order.waived);
     let mut check = Check {
         source,
         here,
@@ -144,9 +145,12 @@ impl Check<'_> {
 
     /// Whether the source has stood still for long enough, and we have all its records.
     async fn look_at_records(&mut self) -> bool {
-        let (asked_at, mirrors, mut checks) = (self.here.now().instant, self.selected(), self.records.fresh());
+        let asked_at = self.here.now().instant;
+        let mirrors = self.selected();
+        let mut checks = self.records.fresh();
         let positions = records::look(self.source, self.here, &mirrors, &mut checks).await;
-        let (now, still) = (self.here.now().instant, self.timing.still);
+        let now = self.here.now().instant;
+        let still = self.timing.still;
         for (at, position) in checks.ok(Condition::Source, positions).into_iter().flatten() {
             let moved_at = self.moved_at(at, position.high, now);
             let is_written =
@@ -160,7 +164,8 @@ impl Check<'_> {
         if resets(Condition::OpenTransactions) || resets(Condition::Source) {
             self.still_since = now;
         }
-        (self.mirrors, self.records) = (mirrors, checks);
+        self.mirrors = mirrors;
+        self.records = checks;
         self.records.holds() && asked_at.since(self.still_since) >= still
     }
 
@@ -187,7 +192,9 @@ impl Check<'_> {
     }
 
     async fn compare_others(&self, is_last: bool, checks: &mut CheckResults<'_>) -> Result<Option<Carry>> {
-        let (source, here, names) = (self.source, self.here, names(&self.mirrors));
+        let source = self.source;
+        let here = self.here;
+        let names = names(&self.mirrors);
         if is_last {
             // Older offsets may still wait in the executor, and would replace the last import if they had its epoch.
             let level_at = (!self.records.has(Condition::Behind) && !self.records.has(Condition::Stopped))
@@ -195,7 +202,8 @@ impl Check<'_> {
             checks.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
             checks.ok(Condition::Offsets, propose_if_supported(here, AdoptionCommand::RaiseImportFloor).await);
         }
-        let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+        let scope = Scope::of_link(here)?;
+        let cluster = source::cluster(source).await?;
         let wanted = setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, checks).await?;
         queues::schemas(&scope, &cluster, &wanted.topics, checks);
         // The offsets in an open transaction end with it, and the promotion does not carry such a one.

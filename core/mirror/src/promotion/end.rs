@@ -61,7 +61,8 @@ async fn look_at_topics(
     keep_mirrors: bool,
     checks: &mut CheckResults<'_>,
 ) -> Result<()> {
-    let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+    let scope = Scope::of_link(here)?;
+    let cluster = source::cluster(source).await?;
     let young = scope.followed(&cluster).into_iter().filter(|name| !keep_mirrors || scope.image.topic(name).is_none());
     checks.add(Condition::Behind, young.map(|name| format!("{name} is new at the source")));
     checks.add(Condition::Names, scope.existing(&cluster));
@@ -97,7 +98,8 @@ async fn look_at_returned(
     if notes.is_empty() {
         return Ok(());
     }
-    let (reports, cluster) = (here.reports().await, source::cluster(source).await?);
+    let reports = here.reports().await;
+    let cluster = source::cluster(source).await?;
     let ends = source::ends(source, &cluster, &names(topics), End::High).await;
     for (topic, (&number, note)) in notes {
         let name = format!("{}-{number}", topic.name);
@@ -133,7 +135,8 @@ pub(crate) async fn look_for_strays(
     if topics.iter().all(|topic| topic.is_mirror()) {
         return;
     }
-    let (mut watch, mut errors) = (Watch::default(), Vec::new());
+    let mut watch = Watch::default();
+    let mut errors = Vec::new();
     let look = async {
         watch.round(source, here, &mut errors).await?;
         look_at_returned(source, here, topics, checks).await

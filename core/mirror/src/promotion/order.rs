@@ -108,7 +108,8 @@ async fn revisit(
     order: PromotionOrder<'_>,
     topics: &[Arc<Topic>],
 ) -> Result<Vec<FailedCondition>> {
-    let (mut fence, mut strays) = (CheckResults::new(Step::Promote, order.waived), CheckResults::new(Step::Force, &[]));
+    let mut fence = CheckResults::new(Step::Promote, order.waived);
+    let mut strays = CheckResults::new(Step::Force, &[]);
     if order.fence && !topics.is_empty() {
         let claim = Claim::take(here, timing, topics.iter().map(|topic| topic.id).collect()).await?;
         let raised = within(here, 4 * timing.retry_budget, raise(source, here, topics)).await;
@@ -169,7 +170,9 @@ pub fn force<'a>(
     topics: Option<&'a [String]>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
-        let (image, reports, mut checks) = (here.image(), here.reports().await, CheckResults::new(Step::Force, &[]));
+        let image = here.image();
+        let reports = here.reports().await;
+        let mut checks = CheckResults::new(Step::Force, &[]);
         let mut mirrors = select(&image, topics)?;
         mirrors.retain(|topic| topic.is_mirror());
         submit(here, &mirrors, Promotion::Forced).await?;
@@ -257,17 +260,19 @@ fn overtaken(image: &Image, cuts: &[Cut]) -> Vec<FailedCondition> {
 
 async fn cuts(here: &dyn LocalCluster, timing: Timing, names: Option<&[String]>) -> Result<Vec<Cut>> {
     let topics = select(&here.image(), names)?;
-    let (deadline, mut reports) =
-        (here.now().instant.after(timing.still.max(2 * timing.retry_budget) + timing.retry_budget), Reports::new());
+    let deadline = here.now().instant.after(timing.still.max(2 * timing.retry_budget) + timing.retry_budget);
+    let mut reports = Reports::new();
     loop {
         // Only the leader that has made a cut knows the aborted transactions, so the first report counts.
         for (at, report) in here.reports().await.into_iter().filter(|(_, report)| report.cut.is_some()) {
             reports.entry(at).or_insert(report);
         }
-        let (mut partitions, mut missing) = (Vec::new(), Vec::new());
+        let mut partitions = Vec::new();
+        let mut missing = Vec::new();
         for topic in topics.iter().filter(|topic| !topic.is_mirror()) {
             for partition in 0..topic.partition_count() {
-                let (report, topic) = (reports.get(&TopicPartition::new(topic.id, partition)), topic.name.to_string());
+                let report = reports.get(&TopicPartition::new(topic.id, partition));
+                let topic = topic.name.to_string();
                 match report.and_then(|report| Some((report.cut?, report.source_end, report.aborted.clone()))) {
                     Some((cut, source_end, aborted)) => {
                         partitions.push(Cut { topic, partition, cut, source_end, aborted })

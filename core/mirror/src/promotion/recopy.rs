@@ -76,13 +76,15 @@ async fn dropped(
     theirs: &Cluster,
     topic: &Topic,
 ) -> Result<Vec<Dropped>> {
-    let (name, own) = (&*topic.name, source::cluster(ours).await?);
+    let name = &*topic.name;
+    let own = source::cluster(ours).await?;
     let bounds = async |brokers, cluster| {
         let starts = source::ends(brokers, cluster, &[name], End::Start).await;
         let ends = source::ends(brokers, cluster, &[name], End::High).await;
         move |index| Ok::<_, Error>((starts.of(name, index)?, ends.of(name, index)?))
     };
-    let (our_bounds, their_bounds) = (bounds(ours, &own).await, bounds(source, theirs).await);
+    let our_bounds = bounds(ours, &own).await;
+    let their_bounds = bounds(source, theirs).await;
     let mut forks = forks(source, here, theirs, &own, topic).await?.into_iter();
     let mut dropped = Vec::new();
     for partition in 0..topic.partition_count() {

@@ -51,7 +51,8 @@ pub fn review<'a>(
     promoted: &'a Promoted,
 ) -> LocalBoxFuture<'a, Vec<FailedCondition>> {
     Box::pin(async move {
-        let (limit, mut checks) = (Timing::default().retry_budget, CheckResults::new(Step::Force, &[]));
+        let limit = Timing::default().retry_budget;
+        let mut checks = CheckResults::new(Step::Force, &[]);
         if let Some(source) = source {
             let work = await_deletions(source, here, &promoted.partitions);
             let kept = within(here, limit, work).await.and_then(|kept| kept);
@@ -77,7 +78,8 @@ fn leader(cluster: &Cluster, name: &str, number: i32) -> Result<Target> {
 async fn await_deletions(source: &dyn Brokers, here: &dyn LocalCluster, cuts: &[Cut]) -> Result<Vec<String>> {
     let timing = Timing::default();
     let deadline = here.now().instant.after(timing.retry_budget / 2);
-    let (image, theirs) = (here.image(), source::cluster(source).await?);
+    let image = here.image();
+    let theirs = source::cluster(source).await?;
     let is_checked = |topic: &Topic| {
         topic.adopted.as_ref().is_some_and(|adopted| adopted.promotion == Some(Promotion::Checked))
             && topic.settings.delete
@@ -90,9 +92,11 @@ async fn await_deletions(source: &dyn Brokers, here: &dyn LocalCluster, cuts: &[
     names.dedup();
     let their_starts = source::ends(source, &theirs, &names, End::Start).await;
     loop {
-        let (reports, mut kept) = (here.reports().await, Vec::new());
+        let reports = here.reports().await;
+        let mut kept = Vec::new();
         for cut in &cuts {
-            let (name, number) = (&cut.topic, cut.partition);
+            let name = &cut.topic;
+            let number = cut.partition;
             let report = image.topic(name).and_then(|topic| reports.get(&TopicPartition::new(topic.id, number)));
             let offsets = report.map_or(0, |report| report.start)..their_starts.of(name, number)?.min(cut.cut);
             if !offsets.is_empty() {
@@ -114,7 +118,9 @@ async fn name_torn(
     promoted: &Promoted,
     checks: &mut CheckResults<'_>,
 ) -> Result<()> {
-    let (image, reports, own) = (here.image(), here.reports().await, source::cluster(ours).await?);
+    let image = here.image();
+    let reports = here.reports().await;
+    let own = source::cluster(ours).await?;
     let level_at =
         |cut: &Cut| Some(reports.get(&TopicPartition::new(image.topic(&cut.topic)?.id, cut.partition))?.level_at);
     // A mirror in its first copy was never level.

@@ -74,7 +74,8 @@ pub(crate) async fn look(
     };
     if is_open && is_enforced && !image.authorizer().allows_everyone() {
         let both = || theirs().chain(image.security().acls().iter());
-        let (of_topic, of_group) = (has_acl(both(), ResourceType::Topic), has_acl(both(), ResourceType::Group));
+        let of_topic = has_acl(both(), ResourceType::Topic);
+        let of_group = has_acl(both(), ResourceType::Group);
         checks.add(
             Condition::OpenAccess,
             topics.iter().filter(|name| !of_topic(name)).map(|name| format!("topic {name}")),

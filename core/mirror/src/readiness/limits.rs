@@ -43,11 +43,13 @@ const DEFAULTS: [&Key; 10] = [
 pub(super) fn differences(theirs: &Config, image: &Image) -> Vec<String> {
     let layers = image.layers();
     let limits = LIMITS.iter().filter_map(|&(key, generous)| {
-        let (there, here) = (theirs.number(key.name)?, layers.get(key));
+        let there = theirs.number(key.name)?;
+        let here = layers.get(key);
         (there.cmp(&here) == generous).then(|| (key.name, there.to_string(), here.to_string()))
     });
     let defaults = DEFAULTS.iter().filter_map(|&key| {
-        let (there, here) = (theirs.values.get(key.name)?, layers.broker_value(key)?);
+        let there = theirs.values.get(key.name)?;
+        let here = layers.broker_value(key)?;
         (!there.trim().eq_ignore_ascii_case(&here)).then(|| (key.name, there.clone(), here))
     });
     let synonyms = RETENTION_MS.key.synonyms;

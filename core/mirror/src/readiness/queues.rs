@@ -23,7 +23,8 @@ pub(crate) async fn look(
     groups: &[Group],
     checks: &mut CheckResults<'_>,
 ) {
-    let (followed, image) = (queues::follow(source, here, cluster, topics, groups).await, here.image());
+    let followed = queues::follow(source, here, cluster, topics, groups).await;
+    let image = here.image();
     checks.fail(Condition::Queues, followed.errors);
     checks.fail(Condition::Deliveries, followed.notes);
     for (id, name) in followed.targets {

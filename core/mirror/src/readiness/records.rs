@@ -40,7 +40,8 @@ pub(crate) fn span(offsets: &Range<Offset>) -> String {
 pub(crate) fn known(topics: &[Arc<Topic>], reports: &Reports, checks: &mut CheckResults<'_>) {
     for (topic, adopted) in topics.iter().filter_map(|topic| Some((topic, topic.adopted.as_ref()?))) {
         for number in 0..topic.partition_count() {
-            let (name, report) = (&topic.name, reports.get(&TopicPartition::new(topic.id, number)));
+            let name = &topic.name;
+            let report = reports.get(&TopicPartition::new(topic.id, number));
             let gaps = adopted.gaps.get(&number).into_iter().flatten();
             checks.add(Condition::Gaps, gaps.map(|gap| format!("{name}-{number} lacks {}", span(gap))));
             let stop = adopted.stopped.get(&number).copied().or_else(|| report?.stop).filter(|_| topic.is_mirror());
@@ -58,7 +59,8 @@ pub(crate) async fn look(
     mirrors: &[Arc<Topic>],
     checks: &mut CheckResults<'_>,
 ) -> Result<Positions> {
-    let (cluster, names) = (source::cluster(source).await?, names(mirrors));
+    let cluster = source::cluster(source).await?;
+    let names = names(mirrors);
     // In this order, a write between the two reads does not look like an open transaction.
     let high = source::ends(source, &cluster, &names, End::High).await;
     let (stable, mut reports) = join(source::ends(source, &cluster, &names, End::Stable), here.reports()).await;
@@ -68,7 +70,8 @@ pub(crate) async fn look(
     known(&now, &reports, checks);
     let mut positions = Positions::new();
     for topic in &now {
-        let (name, leaders) = (&topic.name, cluster.origin_of(topic).map_or(&[][..], |theirs| &theirs.leaders));
+        let name = &topic.name;
+        let leaders = cluster.origin_of(topic).map_or(&[][..], |theirs| &theirs.leaders);
         match (leaders.len(), topic.partitions.len()) {
             (0, _) => checks.add(Condition::Stopped, [format!("{name} (the source has deleted it, or hides it)")]),
             (theirs, ours) if theirs == ours => {}
@@ -82,7 +85,8 @@ pub(crate) async fn look(
             }
             let ends = high.of(name, number).and_then(|high| Ok((high, stable.of(name, number)?)));
             let Some((high, stable)) = checks.ok(Condition::Source, ends) else { continue };
-            let (name, is_compacted) = (format!("{name}-{number}"), topic.settings.compact);
+            let name = format!("{name}-{number}");
+            let is_compacted = topic.settings.compact;
             let open = (stable < high).then(|| format!("{name} from offset {stable}, at the source"));
             checks.add(Condition::OpenTransactions, open);
             positions.insert(at, Position { name, high, stable, epoch: leader.epoch, is_compacted, report });
@@ -115,7 +119,8 @@ pub(crate) async fn catch_up(
     mirrors: &[Arc<Topic>],
     checks: &mut CheckResults<'_>,
 ) {
-    let (mut first, soon) = (Positions::new(), here.now().instant.after(timing.retry_budget / 2));
+    let mut first = Positions::new();
+    let soon = here.now().instant.after(timing.retry_budget / 2);
     loop {
         let mut found = checks.fresh();
         let positions = look(source, here, mirrors, &mut found).await;

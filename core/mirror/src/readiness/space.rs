@@ -18,9 +18,12 @@ use crate::source::{self, Cluster, End};
 ///
 /// The source tells only the bytes on its disks. The offsets in its remote store are taken to be as large as those.
 pub(crate) async fn sizes(source: &dyn Brokers, cluster: &Cluster, tiered: &[String]) -> Result<BTreeMap<String, u64>> {
-    let (mut sizes, names) = (source::sizes(source, cluster).await?, Vec::from_iter(tiered.iter().map(String::as_str)));
+    let mut sizes = source::sizes(source, cluster).await?;
+    let names = Vec::from_iter(tiered.iter().map(String::as_str));
     let read = |end| source::ends(source, cluster, &names, end);
-    let (start, local, high) = (read(End::Start).await, read(End::LocalStart).await, read(End::High).await);
+    let start = read(End::Start).await;
+    let local = read(End::LocalStart).await;
+    let high = read(End::High).await;
     for name in tiered {
         let offsets = |from: &source::Ends| {
             let numbers = (0..).take(cluster.topics.get(name)?.leaders.len());
@@ -46,7 +49,8 @@ pub(crate) async fn look(
     sizes: &BTreeMap<String, u64>,
     checks: &mut CheckResults<'_>,
 ) {
-    let (brokers, mut needed) = (image.data_brokers().count().max(1) as u64, 0_u64);
+    let brokers = image.data_brokers().count().max(1) as u64;
+    let mut needed = 0_u64;
     let own = image.replication_factor(DEFAULT_REPLICATION_FACTOR);
     for topic in &wanted.topics {
         let mirror = image.topic(&topic.name);
@@ -61,7 +65,8 @@ pub(crate) async fn look(
             None => checks.add(Condition::Space, [format!("the size of {} is unknown", topic.name)]),
         }
     }
-    let (share, rooms) = (needed / brokers, here.rooms().await);
+    let share = needed / brokers;
+    let rooms = here.rooms().await;
     for broker in image.data_brokers().map(|broker| broker.id).filter(|_| share > 0) {
         let room = rooms.get(&broker);
         let case = format!(

@@ -34,7 +34,8 @@ pub fn level<'a>(
 ) -> LocalBoxFuture<'a, Result<Vec<FailedCondition>>> {
     Box::pin(async move {
         fresh_image(here).await?.link().ok_or(Error::NoLink)?;
-        let (mut checks, limit) = (CheckResults::new(Step::Wait, waived), 4 * (timing.markers + timing.retry_budget));
+        let mut checks = CheckResults::new(Step::Wait, waived);
+        let limit = 4 * (timing.markers + timing.retry_budget);
         let result = within(here, limit, look(source, here, timing, &mut checks)).await;
         checks.ok(Condition::Source, result.and_then(|result| result));
         Ok(checks.unmet())
@@ -55,7 +56,8 @@ async fn look(
     timing: Timing,
     checks: &mut CheckResults<'_>,
 ) -> Result<()> {
-    let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+    let scope = Scope::of_link(here)?;
+    let cluster = source::cluster(source).await?;
     setup::follow(source, here, timing, &scope, &cluster, None, checks).await?;
     checks.forget(Condition::Formats);
     let image = here.image();

@@ -52,7 +52,8 @@ impl Ends {
 /// Reads one offset of each partition of `topics`, which must be distinct.
 pub async fn ends(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str], end: End) -> Ends {
     let leaders = &|topic: &str, partition| cluster.topics.get(topic)?.leader(partition);
-    let (ask, places) = (LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }, places(cluster, topics));
+    let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
+    let places = places(cluster, topics);
     let timestamp = match end {
         End::Start => EARLIEST,
         End::LocalStart => EARLIEST_LOCAL,
@@ -65,7 +66,8 @@ pub async fn ends(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str], end
 /// Reads the offset at which `epoch` ends in each partition of `topic`.
 pub async fn epoch_ends(brokers: &dyn Brokers, cluster: &Cluster, topic: &str, epoch: LeaderEpoch) -> Ends {
     let leaders = &|topic: &str, partition| cluster.topics.get(topic)?.leader(partition);
-    let (ask, places) = (LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }, places(cluster, &[topic]));
+    let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
+    let places = places(cluster, &[topic]);
     Ends::new(&places, ask.epoch_ends(topic, places.len(), epoch).await.into_iter())
 }
 

@@ -110,7 +110,8 @@ macro_rules! rows {
 
 impl Reader<'_> {
     async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
-        let (mut groups, mut errors) = (Vec::new(), Vec::new());
+        let mut groups = Vec::new();
+        let mut errors = Vec::new();
         let before = coordinators(self.brokers, Target::Any, CONSUMER_OFFSETS).await;
         // A coordinator may have been down when `cluster` was read.
         let coordinators = before.iter().flatten().filter_map(|leader| leader.broker);

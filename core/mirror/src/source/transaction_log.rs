@@ -39,7 +39,8 @@ pub(crate) async fn logged_ids(brokers: &dyn Brokers, cluster: &Cluster) -> Resu
     let starts = ends(brokers, cluster, &[TRANSACTION_STATE], End::Start).await;
     let highs = ends(brokers, cluster, &[TRANSACTION_STATE], End::High).await;
     let read = async |partition: i32| -> Result<States> {
-        let (mut offset, mut states) = (starts.of(TRANSACTION_STATE, partition)?, States::new());
+        let mut offset = starts.of(TRANSACTION_STATE, partition)?;
+        let mut states = States::new();
         while offset < highs.of(TRANSACTION_STATE, partition)? {
             let leaders = &|_: &str, partition| topic.leader(partition);
             let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
@@ -81,7 +82,8 @@ fn replay(mut bytes: &[u8], states: &mut States) -> Option<Offset> {
                 None => {}
             }
         }
-        (next, bytes) = (header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1), later);
+        next = header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1);
+        bytes = later;
     }
     next
 }

@@ -89,7 +89,8 @@ fn a_silent_source_ends_the_check_in_time_and_does_not_delay_a_forced_promotion(
 
 #[test]
 fn a_recopy_first_names_the_offsets_that_the_source_has_lost() {
-    let (world, ours) = (World::new(), Cluster::new(&["t"], 10));
+    let world = World::new();
+    let ours = Cluster::new(&["t"], 10);
     let id = || world.image().topic("t").unwrap().id;
     world.run(async {
         let old = id();
@@ -115,7 +116,8 @@ fn a_returned_topic_is_not_promoted_again() {
 
 #[test]
 fn a_name_that_exists_here_fails_the_promotion_of_all_topics() {
-    let (world, topics) = (World::new(), vec![NewTopic::with_defaults("out")]);
+    let world = World::new();
+    let topics = vec![NewTopic::with_defaults("out")];
     drop(world.command(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
     world.copied.borrow_mut().remove("out");
     world.run(async {

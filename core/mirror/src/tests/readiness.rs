@@ -73,7 +73,8 @@ fn each_condition_stops_a_promotion_until_it_alone_is_waived() {
         ),
     ];
     for (condition, cause, case) in cases {
-        let (world, fence) = (World::new(), condition == Condition::Fence);
+        let world = World::new();
+        let fence = condition == Condition::Fence;
         world.run(async {
             cause(&world);
             let others: Vec<Condition> = Condition::all().filter(|other| *other != condition).collect();
@@ -199,7 +200,8 @@ fn the_plan_names_the_things_that_clients_would_notice() {
 #[test]
 fn the_first_acl_of_the_cluster_is_not_copied_unless_a_super_user_stays_in() {
     let of_cluster = Acl { resource_type: ResourceType::Cluster, ..fence_acl("kafka-cluster", FenceAcl::AllowAll) };
-    let (authorizer, of_topic) = (("authorizer.class.name", "standard"), fence_acl("t", FenceAcl::AllowAll));
+    let authorizer = ("authorizer.class.name", "standard");
+    let of_topic = fence_acl("t", FenceAcl::AllowAll);
     let locks_out = |config: &[(&str, &str)], acl| would_lock_out(&World::with(config).image(), [acl].into_iter());
     assert!(locks_out(&[authorizer], &of_cluster));
     assert!(!locks_out(&[authorizer], &of_topic) && !locks_out(&[], &of_cluster));
@@ -271,7 +273,8 @@ fn a_fence_locks_no_reader_out_and_opens_no_topic() {
 fn the_fence_of_another_broker_is_left_alone_until_its_claim_ends() {
     let world = World::new();
     world.run(async {
-        let (id, now) = (partition(&world, "t").topic, world.now().wall);
+        let id = partition(&world, "t").topic;
+        let now = world.now().wall;
         let owner = FenceOwner { broker: BrokerId(2), until: now + 60_000 };
         propose(&world, AdoptionCommand::Claim(vec![id], owner, now)).await.unwrap();
         propose(&world, AdoptionCommand::Fence(vec![(id, [FenceAcl::DenyWrite].into())])).await.unwrap();
@@ -352,7 +355,8 @@ fn the_end_names_the_stray_writes_during_a_return_once() {
     world.finalize();
     world.run(async {
         promote_all(&world, false, &[]).await.unwrap();
-        let (at, sending) = (partition(&world, "t"), Some((10, 11)));
+        let at = partition(&world, "t");
+        let sending = Some((10, 11));
         propose(&world, AdoptionCommand::Stage(vec![at.topic], ReturnStage::Begun)).await.unwrap();
         let note = Returned { upto: 9, source_end: 10, producer: Some(7), sending };
         propose(&world, AdoptionCommand::Returned(vec![(at, note)])).await.unwrap();

@@ -27,7 +27,8 @@ use crate::timing::Timing;
 #[test]
 fn a_stopped_mirror_holds_back_all_offsets_until_its_new_copy_is_level() {
     for stop in [Stop::Truncated(6), Stop::Differs(6), Stop::Stale(6)] {
-        let (world, ours) = (World::new(), Cluster::new(&["out"], 10));
+        let world = World::new();
+        let ours = Cluster::new(&["out"], 10);
         world.run(async {
             world.pass(5).await;
             let at = TopicPartition::new(world.image().topic("out").unwrap().id, 0);
@@ -103,7 +104,8 @@ impl Brokers for WithProducers {
 
 #[test]
 fn a_forced_promotion_names_the_producers_whose_transactions_may_be_torn() {
-    let (world, ours) = (World::new(), WithProducers(Cluster::new(&["t", "out"], 10)));
+    let world = World::new();
+    let ours = WithProducers(Cluster::new(&["t", "out"], 10));
     world.run(async {
         world.pass(100).await;
         let promoted = force(&world, Timing::default(), None).await.unwrap();
@@ -115,7 +117,9 @@ fn a_forced_promotion_names_the_producers_whose_transactions_may_be_torn() {
 
 #[test]
 fn a_topic_that_was_promoted_earlier_has_no_torn_transactions() {
-    let (world, ours, topics) = (World::new(), WithProducers(Cluster::new(&["t", "out"], 10)), ["t".to_owned()]);
+    let world = World::new();
+    let ours = WithProducers(Cluster::new(&["t", "out"], 10));
+    let topics = ["t".to_owned()];
     world.run(async {
         let order = PromotionOrder { topics: Some(&topics), ..PromotionOrder::default() };
         promote(&world.kafka, &world, Timing::default(), order).await.unwrap();
@@ -132,7 +136,8 @@ fn the_executor_raises_the_fence_of_an_abandoned_return_once() {
     for (fence, last_stage, is_raised) in
         [(true, ReturnStage::Begun, true), (true, ReturnStage::Done, false), (false, ReturnStage::Begun, false)]
     {
-        let (world, timing) = (World::new(), Timing::default());
+        let world = World::new();
+        let timing = Timing::default();
         let take_fence = || world.kafka.borrow_mut().acls.remove(&("t".to_owned(), TopicAcl::DenyWrite));
         world.finalize();
         world.run(async {
@@ -154,7 +159,8 @@ fn the_executor_raises_the_fence_of_an_abandoned_return_once() {
 
 #[test]
 fn the_tasks_of_one_broker_use_the_fence_of_a_topic_in_turn() {
-    let (world, timing) = (World::new(), Timing::default());
+    let world = World::new();
+    let timing = Timing::default();
     let promotion = async |topic: &str| {
         let order = PromotionOrder { topics: Some(&[topic.to_owned()]), fence: true, waived: &[] };
         promote(&world.kafka, &world, timing, order).await.err()
@@ -193,7 +199,8 @@ fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
             let silent = Cluster::new(&[], 0);
             silent.borrow_mut().is_silent = true;
             world.run_with(&silent, async {
-                let (before, id) = (Scope::of_link(&world).unwrap(), world.image().topic("t").unwrap().id);
+                let before = Scope::of_link(&world).unwrap();
+                let id = world.image().topic("t").unwrap().id;
                 let note = async |kinds| propose(&world, AdoptionCommand::Fence(vec![(id, kinds)])).await.unwrap();
                 note([kind].into()).await;
                 world.kafka.borrow_mut().acls.insert((name.to_owned(), acl));
@@ -210,7 +217,8 @@ fn a_fence_that_comes_and_goes_during_a_read_is_not_copied() {
 
 #[test]
 fn an_acl_that_is_not_followed_causes_no_second_read() {
-    let (world, silent) = (World::new(), Cluster::new(&[], 0));
+    let world = World::new();
+    let silent = Cluster::new(&[], 0);
     silent.borrow_mut().is_silent = true;
     world.kafka.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
     world.run_with(&silent, async {

@@ -71,7 +71,8 @@ fn a_stopped_or_promoted_topic_keeps_its_offsets() {
 
 #[test]
 fn a_checked_promotion_removes_a_deleted_offset_or_refuses() {
-    let (world, topics) = (World::new(), ["t".to_owned()]);
+    let world = World::new();
+    let topics = ["t".to_owned()];
     let check = || {
         promote(
             &world.kafka,

@@ -200,7 +200,8 @@ fn the_plan_names_a_transaction_that_cannot_be_carried() {
 
 #[test]
 fn a_transaction_with_only_offsets_is_named() {
-    let (world, topics) = (finalized(), ["t".to_owned()]);
+    let world = finalized();
+    let topics = ["t".to_owned()];
     let source = Source(&world, ongoing("filter", &[CONSUMER_OFFSETS]));
     world.run(async {
         let unmet = plan(&source, &world, ".*".into()).await.unwrap().unmet;

@@ -166,7 +166,8 @@ impl LocalCluster for World {
     }
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
-        let (image, copied) = (self.image(), self.copied.borrow());
+        let image = self.image();
+        let copied = self.copied.borrow();
         let reports = copied.iter().filter_map(|(name, &(stable, end))| {
             let topic = image.topic(name)?;
             Some(Report {

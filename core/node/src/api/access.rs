@@ -151,7 +151,8 @@ impl Context<'_> {
     /// Returns the client's principal as a text for later checks. Earlier releases cannot read groups, so these are
     /// left out until the cluster is finalized. There is no such text if that could hide an ACL of a group.
     pub(super) fn stored_principal(&self) -> Option<String> {
-        let (image, principal) = (self.deciding_image(), &self.connection.principal);
+        let image = self.deciding_image();
+        let principal = &self.connection.principal;
         if image.membership().supports(Feature::AclGroups) {
             let is_ambiguous = self.viewer().is_some() && image.may_lack_groups(principal);
             let mark = if is_ambiguous { crate::dead_letters::NO_GROUPS } else { "" };
@@ -203,13 +204,15 @@ impl Context<'_> {
 
     /// Whether the operation is allowed. Nothing is audited or cached, so this suits the filtering of long lists.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        let (principal, host) = (&self.connection.principal, &*self.connection.origin.client_host);
+        let principal = &self.connection.principal;
+        let host = &*self.connection.origin.client_host;
         !self.authorizer().is_enabled() || decide(self.deciding_image(), principal, host, operation, resource)
     }
 
     /// Whether the client may write to at least one topic, which need not exist.
     pub(super) fn may_write_somewhere(&self) -> bool {
-        let (principal, host) = (&self.connection.principal, &self.connection.origin.client_host);
+        let principal = &self.connection.principal;
+        let host = &self.connection.origin.client_host;
         let security = self.deciding_image().security();
         self.authorizer().allows_any(security, principal, host, Operation::Write, ResourceType::Topic)
     }
@@ -222,7 +225,8 @@ impl Context<'_> {
     /// Returns the identity that determines what the client sees, or `None` if it may do everything.
     #[mutation(ShareAcrossPrincipals => None)]
     pub(super) fn viewer(&self) -> Option<Viewer> {
-        let (principal, host) = (&self.connection.principal, &self.connection.origin.client_host);
+        let principal = &self.connection.principal;
+        let host = &self.connection.origin.client_host;
         (!self.authorizer().allows_everything(principal, host))
             .then(|| Viewer { principal: principal.clone(), host: Arc::clone(host) })
     }
@@ -263,7 +267,8 @@ impl Context<'_> {
     fn decide_cached(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
         let image = self.checks.image.get_or_init(|| self.directory.image());
         let connection = &mut *self.connection;
-        let (principal, host) = (&connection.principal, &*connection.origin.client_host);
+        let principal = &connection.principal;
+        let host = &*connection.origin.client_host;
         let decide = || decide(image, principal, host, operation, resource);
         let (kind, name) = resource.parts();
         connection.decisions.get_or_decide(image.epoch(), principal, operation, kind, name, decide)

@@ -20,7 +20,8 @@ pub(super) const TIMEOUT_MS: i32 = 30_000;
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterConfigsRequest = wire::decode(body, cx.version)?;
     let mut slots = Vec::with_capacity(request.resources.len());
-    let (mut resources, mut reserved) = (Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut reserved = Vec::new();
     for resource in request.resources {
         let named = NamedResource { kind: resource.resource_type, name: resource.resource_name };
         let parsed = parse(named.kind, &named.name);

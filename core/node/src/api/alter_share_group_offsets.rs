@@ -30,7 +30,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG) {
         return super::carried::resume(cx, &request);
     }
-    let (image, mut guard, id) = (cx.image(), Guard::new(), &request.group_id);
+    let image = cx.image();
+    let mut guard = Guard::new();
+    let id = &request.group_id;
     // A link that moves a queue back skips the jobs that the other cluster has finished.
     let is_guarded = image.is_queue(id)
         && !cx.client_id.starts_with(LINK_CLIENT_ID)

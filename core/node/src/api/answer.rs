@@ -129,7 +129,9 @@ impl Context<'_> {
         // The principal of a SASL login is not in the connection's own origin.
         let origin = Origin { principal: self.connection.principal.clone(), ..self.connection.origin.clone() };
         let version = self.version;
-        let (shared, now, id) = (self.shared.clone(), self.now, self.connection.id);
+        let shared = self.shared.clone();
+        let now = self.now;
+        let id = self.connection.id;
         Answered::Build(BuildJob(Box::new(move || {
             let (question, make) = prepare();
             let generation = || (source == Source::Directory).then(|| shared.directory.generation());

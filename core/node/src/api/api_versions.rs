@@ -20,12 +20,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let request: ApiVersionsRequest = wire::decode(body, cx.version)?;
     if cx.version >= NAMED_FROM {
-        let (name, version) = (&request.client_software_name[..], &request.client_software_version[..]);
+        let name = &request.client_software_name[..];
+        let version = &request.client_software_version[..];
         if !is_software(name) || !is_software(version) {
             return cx.reply(&response(ErrorCode::InvalidRequest, Vec::new()));
         }
         cx.connection.is_own_library = name == "millrace-client";
-        let (connection, client_id) = (cx.connection.id.0, cx.client_id);
+        let connection = cx.connection.id.0;
+        let client_id = cx.client_id;
         tracing::debug!(connection, client_id, software = name, version, "client reported its software");
     }
     cx.reply(&features::tell(

@@ -32,7 +32,9 @@ const MAX_STATE_BYTES: usize = 48 << 20;
 
 /// Describes all partitions of the groups.
 pub(super) fn describe(cx: &mut Context<'_>, request: DescribeShareGroupOffsetsRequest) -> Result<Step, WireError> {
-    let (mut seen, mut asked, mut calls) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut asked = Vec::new();
+    let mut calls = Vec::new();
     for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
         let partition = groups::partition_for(cx, Operation::Describe, &group.group_id);
         let request = GroupRequest::Share(ShareRequest::Export(groups::text(&group.group_id)));
@@ -40,7 +42,9 @@ pub(super) fn describe(cx: &mut Context<'_>, request: DescribeShareGroupOffsetsR
         asked.push((group.group_id, partition));
     }
     gather::until(cx, calls.into_iter(), Instant::NEVER, move |cx, answers| {
-        let (mut answers, rights, mut room) = (answers.into_iter().map(groups::read), cx.rights(), MAX_STATE_BYTES);
+        let mut answers = answers.into_iter().map(groups::read);
+        let rights = cx.rights();
+        let mut room = MAX_STATE_BYTES;
         let mut response = DescribeShareGroupOffsetsResponse::default();
         for (id, partition) in asked {
             let mut group = Group::default().with_group_id(id);

@@ -66,7 +66,8 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
     let change = sign_dead_letters(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
         // The image is read under the lock, so the count never goes back to an earlier one.
-        let (mut room, image) = (cx.shared.group_configs.lock(), cx.shared.directory.image());
+        let mut room = cx.shared.group_configs.lock();
+        let image = cx.shared.directory.image();
         reserved.extend(room.reserve(&image, &cx.connection.owner(&image), group, &change.operation)?);
     }
     Ok(change)

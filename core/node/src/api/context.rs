@@ -74,7 +74,8 @@ impl Context<'_> {
         let mut records = offsets;
         // Only compaction leaves offsets without records. Other logs are spared the walk through the batches' pages.
         if view.compacts() {
-            let (mut rest, mut kept) = (batches, 0);
+            let mut rest = batches;
+            let mut kept = 0;
             while let Ok(header) = BatchHeader::parse(rest) {
                 kept += i64::from(header.records);
                 rest = rest.get(header.size()..).unwrap_or_default();
@@ -167,7 +168,9 @@ impl Context<'_> {
     /// Returns the records of `view` in both tiers. If a read needs a download, then
     /// [`downloaded`](super::Waiting::downloaded) is called later.
     pub(crate) fn tiers<'a>(&'a mut self, view: &'a PartitionView) -> BothTiers<'a> {
-        let (consumer, client, now) = (self.connection.serial, Some(&*self.connection), self.now.instant);
+        let consumer = self.connection.serial;
+        let client = Some(&*self.connection);
+        let now = self.now.instant;
         BothTiers { front: self.shared, view, consumer, client, now, downloads: &mut self.out.downloads }
     }
 

@@ -22,7 +22,8 @@ pub(super) const API: Api = Api { key: ApiKey::CreateTopics, min: 2, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut request: CreateTopicsRequest = wire::decode(body, cx.version)?;
-    let (mut refused, rights) = (RefusedTopics::default(), cx.rights());
+    let mut refused = RefusedTopics::default();
+    let rights = cx.rights();
     request.topics.retain(|topic| !refused.injects(cx, &topic.name));
     request.topics.retain(|topic| refused.unless(cx.may_administer(Operation::Create, &topic.name), &topic.name));
     let is_all_refused = request.topics.is_empty() && !refused.is_empty();

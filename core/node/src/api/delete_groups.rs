@@ -22,7 +22,8 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteGroupsRequest = wire::decode(body, cx.version)?;
-    let (image, mut guard) = (cx.image(), Guard::new());
+    let image = cx.image();
+    let mut guard = Guard::new();
     for id in &request.groups_names {
         if image.is_queue(id) && cx.allows(Operation::Delete, Resource::Group(id)) {
             guard.add(id.clone(), || stakes::of_forgetting(&image, id, Place::Anywhere));

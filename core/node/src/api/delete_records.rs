@@ -32,7 +32,9 @@ type Ends = BTreeMap<TopicPartition, Option<Offset>>;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
-    let (image, mut guard, mut of_topics) = (cx.image(), Guard::new(), BTreeMap::new());
+    let image = cx.image();
+    let mut guard = Guard::new();
+    let mut of_topics = BTreeMap::new();
     let mut ends = Ends::new();
     for named in request.topics.iter().filter(|it| cx.allows(Operation::Delete, Resource::Topic(&it.name))) {
         let Some(topic) = image.topic(&named.name) else { continue };

@@ -21,7 +21,9 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteShareGroupOffsets, min: 0, 
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
-    let (image, mut guard, id) = (cx.image(), Guard::new(), &request.group_id);
+    let image = cx.image();
+    let mut guard = Guard::new();
+    let id = &request.group_id;
     for topic in request.topics.iter().filter_map(|named| image.topic(&named.topic_name)) {
         if cx.allows(Operation::Delete, Resource::Group(id)) && cx.allows(Operation::Read, Resource::Topic(&topic.name))
         {

@@ -77,8 +77,10 @@ fn wanted(request: &DeleteTopicsRequest) -> (Vec<TopicRef>, Vec<DeletableTopicRe
 
 /// Removes the topics that the client may not delete from `topics`, and returns their results.
 fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopicResult> {
-    let (image, deletes_any) = (cx.image(), cx.allows(Operation::Delete, Resource::Cluster));
-    let (mut by_name, mut by_id) = (RefusedTopics::default(), BTreeMap::new());
+    let image = cx.image();
+    let deletes_any = cx.allows(Operation::Delete, Resource::Cluster);
+    let mut by_name = RefusedTopics::default();
+    let mut by_id = BTreeMap::new();
     topics.retain(|topic| match topic {
         TopicRef::Name(name) if by_name.injects(cx, name) => false,
         TopicRef::Name(name) => {

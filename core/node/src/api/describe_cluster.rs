@@ -85,7 +85,8 @@ fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if body.len() > MAX_COMMAND {
         return cx.reply(&failed(ErrorCode::MessageTooLarge));
     }
-    let (principal, host) = (cx.connection.principal.clone(), cx.connection.origin.client_host.clone());
+    let principal = cx.connection.principal.clone();
+    let host = cx.connection.origin.client_host.clone();
     let token = cx.out.token();
     // The copy lets go of the request's buffer, which may be much larger.
     cx.out

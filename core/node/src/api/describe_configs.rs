@@ -79,7 +79,8 @@ fn describe(
     let result = DescribeConfigsResult::default()
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
-    let (me, name) = (cx.settings.broker_id, &resource.resource_name);
+    let me = cx.settings.broker_id;
+    let name = &resource.resource_name;
     let refused = protector(resource.resource_type, name).filter(|one| !cx.allows(Operation::DescribeConfigs, *one));
     let injected = protector(resource.resource_type, name).and_then(|one| cx.injected(one).err());
     let rows = if let Some(code) = refused.map(Resource::refusal).or(injected) {

@@ -23,7 +23,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeProducersRequest = wire::decode(body, cx.version)?;
     let image = cx.image();
     let mut response = DescribeProducersResponse::default();
-    let (mut asked, mut calls) = (BTreeSet::new(), Vec::new());
+    let mut asked = BTreeSet::new();
+    let mut calls = Vec::new();
     for topic in request.topics {
         let found = cx.topic_for(Operation::Read, &image, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());

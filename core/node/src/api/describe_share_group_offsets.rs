@@ -42,7 +42,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         name: groups::text(&topic.topic_name),
         partitions: topic.partitions,
     };
-    let (mut seen, mut asked, mut calls) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut asked = Vec::new();
+    let mut calls = Vec::new();
     // A group that is named twice is answered once, so that a small request cannot cause a huge response.
     for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
         let partition = groups::partition_for(cx, Operation::Describe, &group.group_id);

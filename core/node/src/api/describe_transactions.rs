@@ -18,7 +18,8 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeTransactions, min: 0, adv
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeTransactionsRequest = wire::decode(body, cx.version)?;
-    let (ids, rights) = (distinct(request.transactional_ids), cx.rights());
+    let ids = distinct(request.transactional_ids);
+    let rights = cx.rights();
     let requests = ids
         .iter()
         .map(|id| transaction_call::address_for(cx, Operation::Describe, id, TransactionRequest::Describe(text(id))));

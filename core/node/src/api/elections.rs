@@ -98,7 +98,8 @@ impl Wait {
             return false;
         }
         let Some((token, until)) = cx.await_leader(&self.asked) else { return false };
-        (self.token, self.until) = (token, until);
+        self.token = token;
+        self.until = until;
         true
     }
 

@@ -34,7 +34,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // The source of an adoption may have committed this transaction before its producer came here (adoption E17).
     // Clients abort after an unknown producer id, and would then write the same records again. Flink repeats such a
     // commit at each start from a savepoint, also after the end of the link.
-    let (image, is_commit) = (cx.image(), request.committed);
+    let image = cx.image();
+    let is_commit = request.committed;
     transaction_call::ask(cx, end, move |version, mut answer| {
         if is_commit && matches!(answer, Err(ErrorCode::InvalidProducerIdMapping)) && has_adopted(&image) {
             answer = Err(ErrorCode::ProducerFenced);

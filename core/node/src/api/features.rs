@@ -50,7 +50,9 @@ pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -
         feature.with_min_version_level(level).with_max_version_level(level)
     };
     let lowest = i16::from(version < LEVEL_ZERO_FROM);
-    let (mut highest, mut enabled, mut finalizations) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    let mut highest = BTreeMap::new();
+    let mut enabled = BTreeMap::new();
+    let mut finalizations = BTreeSet::new();
     for &(name, level, feature) in AFTER_UPGRADE {
         highest.insert(name, level);
         if image.membership().supports(feature) {

@@ -28,7 +28,8 @@ where
     if tokens.is_empty() {
         return next(cx, Vec::new());
     }
-    let (left, answers) = (tokens.len(), tokens.iter().map(|_| None).collect());
+    let left = tokens.len();
+    let answers = tokens.iter().map(|_| None).collect();
     Ok(Step::Wait(Box::new(PendingGather { tokens, answers, left, deadline, next: Some(next) })))
 }
 

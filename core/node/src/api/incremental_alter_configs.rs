@@ -20,7 +20,8 @@ pub(super) const API: Api = Api { key: ApiKey::IncrementalAlterConfigs, min: 0, 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: IncrementalAlterConfigsRequest = wire::decode(body, cx.version)?;
     let mut slots = Vec::with_capacity(request.resources.len());
-    let (mut resources, mut reserved) = (Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut reserved = Vec::new();
     for resource in request.resources {
         let done = if let Err(error) = check_alter(cx, resource.resource_type, &resource.resource_name) {
             Some(Err(error))

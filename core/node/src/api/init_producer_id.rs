@@ -59,7 +59,8 @@ fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, W
         _ if has_id != (current.epoch != NO_EPOCH) => Err(ErrorCode::InvalidRequest),
         Some(id) if id.is_empty() => Err(ErrorCode::InvalidRequest),
         Some(id) => {
-            let (timeout_ms, current) = (request.transaction_timeout_ms, has_id.then_some(current));
+            let timeout_ms = request.transaction_timeout_ms;
+            let current = has_id.then_some(current);
             let client = cx.connection.owner(&cx.image());
             let init = TransactionRequest::Init(InitProducer { id: text(id), timeout_ms, current, client });
             return transaction_call::ask(cx, transaction_call::address(&cx.image(), id, init), respond);

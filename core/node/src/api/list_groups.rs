@@ -41,7 +41,8 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter().filter(is_asked).collect();
     let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty()).map(|topic| &**topic);
     let call = |partition| Call::Group(partition, GroupRequest::List { states: states.clone() });
-    let (rights, sees_all) = (cx.rights(), cx.allows(Operation::Describe, Resource::Cluster));
+    let rights = cx.rights();
+    let sees_all = cx.allows(Operation::Describe, Resource::Cluster);
     let is_shown = move |group: &millrace_coordinator::ListedGroup| {
         types.contains(&group.group_type)
             && (sees_all || rights.allows(Operation::Describe, Resource::Group(&group.group)))

@@ -163,7 +163,8 @@ impl PendingListOffsets {
     /// Returns the positions of the remaining partitions.
     fn refuse(&mut self, cx: &Context<'_>) -> Vec<ResponseIndex> {
         let twice = named_twice(&self.request);
-        let (mut refused, mut valid) = (Vec::new(), Vec::new());
+        let mut refused = Vec::new();
+        let mut valid = Vec::new();
         for (index, topic) in self.request.topics.iter().enumerate() {
             let is_allowed = cx.allows(Operation::Describe, Resource::Topic(&topic.name));
             for (at, wanted) in topic.partitions.iter().enumerate() {
@@ -206,7 +207,8 @@ impl PendingListOffsets {
             Ok(Lookup::Known(found)) => return self.put(cx.version, response_index, Ok(found)),
             Err(error) => return self.put(cx.version, response_index, Err(error)),
         };
-        let ((mut search, fails_at), now) = (waited.unwrap_or_else(|| (Search::new(since), None)), cx.now.instant);
+        let (mut search, fails_at) = waited.unwrap_or_else(|| (Search::new(since), None));
+        let now = cx.now.instant;
         let answer = match cx.tiers(&view).search(&mut search, end.min(view.readable_end())) {
             Ok(ByTime::Cold(_)) if rounds >= MAX_WARM_ROUNDS => Err(ErrorCode::OffsetNotAvailable),
             Ok(ByTime::Cold(job)) => return self.warm(cx, response_index, rounds, job),
@@ -298,7 +300,8 @@ impl Waiting for PendingListOffsets {
 
 /// Returns the partitions that the request names more than once; Kafka answers each of them with `INVALID_REQUEST`.
 fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut twice = BTreeSet::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let key = (&topic.name[..], partition.partition_index);

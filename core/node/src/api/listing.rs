@@ -42,7 +42,8 @@ pub(super) fn ask<F>(
 where
     F: FnOnce(i16, Vec<Answer>) -> Result<Frame, WireError> + Send + 'static,
 {
-    let (me, mut unlisted) = (cx.settings.broker_id, BTreeSet::from_iter(required(cx, topic)));
+    let me = cx.settings.broker_id;
+    let mut unlisted = BTreeSet::from_iter(required(cx, topic));
     let here: Vec<TopicPartition> = topic.into_iter().flat_map(|topic| topic.partitions_on(me)).collect();
     let calls = here.clone().into_iter().map(|at| call(at.partition));
     gather::until(cx, calls, Instant::NEVER, move |cx, mut answers| {

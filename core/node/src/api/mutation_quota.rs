@@ -35,7 +35,8 @@ impl Charges {
         if !cx.connection.throttle.limits_mutations() {
             return None;
         }
-        let (image, mut charges) = (cx.image(), Self::default());
+        let image = cx.image();
+        let mut charges = Self::default();
         let named = |name: &String| TopicRef::Name(name.clone());
         match command {
             Command::CreateTopics(create) if !create.validate_only => create.topics.retain(|topic| {
@@ -56,7 +57,9 @@ impl Charges {
     /// proper error. So does the repetition of a topic that was counted.
     #[mutation(IgnoreMutationQuota => true)]
     fn admit(&mut self, cx: &Context<'_>, topic: TopicRef, partitions: i32, may_refuse: bool) -> bool {
-        let (throttle, now, key) = (&cx.connection.throttle, cx.now.instant, key(&topic));
+        let throttle = &cx.connection.throttle;
+        let now = cx.now.instant;
+        let key = key(&topic);
         if partitions <= 0 || self.counted.contains_key(&key) {
             return true;
         }

@@ -137,7 +137,8 @@ fn submit(
     hash: u32,
     data: PartitionProduceData,
 ) {
-    let (number, size) = (data.index, data.records.as_ref().map_or(0, Bytes::len));
+    let number = data.index;
+    let size = data.records.as_ref().map_or(0, Bytes::len);
     let id = data.records.as_ref().and_then(|records| BatchId::of(hash, number, records));
     let is_pipelined = id.is_some_and(|id| cx.connection.last_batches.receive(id));
     match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
@@ -163,7 +164,8 @@ struct Target<'a> {
 /// metadata log has stopped, or it reaches no majority of the acceptors. It must then not ignore conditions.
 #[mutation(IgnoreConditionsWhileCutOff => false)]
 fn may_be_outdated(cx: &Context<'_>, image: &Image) -> bool {
-    let (me, acceptors) = (cx.settings.broker_id, image.acceptors());
+    let me = cx.settings.broker_id;
+    let acceptors = image.acceptors();
     if !image.membership().supports(Feature::ClusterSwitches) || acceptors.iter().all(|one| one.broker == me) {
         return false;
     }
@@ -187,7 +189,8 @@ fn accept(
     target: Target<'_>,
     data: PartitionProduceData,
 ) -> Result<(Append, CheckJob), PartitionResult> {
-    let (number, records) = (data.index, data.records);
+    let number = data.index;
+    let records = data.records;
     if data.unknown_tagged_fields.contains_key(&conditional::TAG) && target.topic.settings.conditional_bytes.is_none() {
         return Err(PartitionResult::declined(conditional::Refusal::NotEnabled));
     }
@@ -219,7 +222,8 @@ fn accept(
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let mut limits = limits(cx, target.topic);
     // The refusal of a timestamp is final, and this broker's time may be the wrong one.
-    let (doubt, lead) = (cx.connection.clock_doubt, cx.connection.clock_lead);
+    let doubt = cx.connection.clock_doubt;
+    let lead = cx.connection.clock_lead;
     limits.before_max_ms = limits.before_max_ms.saturating_add(doubt.max(lead.saturating_neg()));
     limits.after_max_ms = limits.after_max_ms.saturating_add(lead.max(0));
     if doubt == i64::MAX {

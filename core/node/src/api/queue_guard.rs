@@ -66,7 +66,8 @@ impl<K: Ord + Send + 'static> Guard<K> {
     where
         F: FnOnce(&mut Context<'_>, BTreeMap<K, ItemError>) -> Result<Step, WireError> + Send + 'static,
     {
-        let (Self { mut items, mut refused, holds, count }, image) = (self, cx.image());
+        let Self { mut items, mut refused, holds, count } = self;
+        let image = cx.image();
         items.retain(|_, stakes| !stakes.is_empty());
         let groups: BTreeSet<Arc<str>> = items.values().flatten().map(Stake::reader).collect();
         let ask = |group: &Arc<str>| {
@@ -258,7 +259,8 @@ pub(super) struct Withheld {
 impl Withheld {
     /// Takes the `refused` items out of `command`.
     pub(super) fn take(command: &mut Command, refused: BTreeMap<Item, ItemError>) -> Self {
-        let (passes, mut order) = (|item: Item| !refused.contains_key(&item), Vec::new());
+        let passes = |item: Item| !refused.contains_key(&item);
+        let mut order = Vec::new();
         match command {
             _ if refused.is_empty() => {}
             Command::DeleteTopics(request) => request.topics.retain(|it| passes(Item::Deletion(it.clone()))),

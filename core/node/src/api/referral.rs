@@ -65,7 +65,8 @@ pub(super) fn strands_clients(cx: &Context<'_>) -> bool {
 /// The broker to which clients send admin requests. Any broker can serve them, so a fit and listed one names itself:
 /// the client is known to reach it.
 pub(super) fn controller(cx: &Context<'_>) -> BrokerId {
-    let (me, image) = (cx.settings.broker_id, cx.image());
+    let me = cx.settings.broker_id;
+    let image = cx.image();
     let unlisted = cx.directory.observed().unlisted(&image);
     let listening = image.brokers().values().filter(|it| it.endpoint(&cx.connection.origin.listener).is_some());
     let mut others = listening.map(|it| it.id).filter(|id| *id != me);
@@ -85,7 +86,8 @@ pub(super) fn shown_controller(cx: &Context<'_>) -> BrokerId {
 
 /// The first data broker that is reachable, not degraded, and has the client's listener.
 fn lowest_fit(cx: &Context<'_>) -> Option<BrokerId> {
-    let (image, drained) = (cx.image(), cx.directory.vitals().drained());
+    let image = cx.image();
+    let drained = cx.directory.vitals().drained();
     let listening = image.data_brokers().filter(|it| it.endpoint(&cx.connection.origin.listener).is_some());
     listening.map(|it| it.id).find(|id| cx.directory.is_reachable(*id) && Some(*id) != drained)
 }
@@ -159,7 +161,8 @@ pub(super) fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Resu
         cx.connection.stranded_since = None;
         return Ok(false);
     }
-    let (NeededLeaders { asked, changes_nothing: knows_all }, image) = (read(cx, body.clone())?, cx.image());
+    let NeededLeaders { asked, changes_nothing: knows_all } = read(cx, body.clone())?;
+    let image = cx.image();
     let is_led = |partition: &TopicPartition| cx.directory.leader(partition).is_some();
     let is_all_led = |topic: &Topic| (0..topic.partition_count()).all(|at| is_led(&TopicPartition::new(topic.id, at)));
     // The client knows the brokers by now, and librdkafka leaves a broker only after several connections have failed.

@@ -161,8 +161,10 @@ impl ReplicaReport {
     }
 
     pub(super) fn write(&self) -> Tags {
-        let (mut bytes, faults) = (Vec::new(), self.faults.iter().map(|fault| *fault as u8).sum::<u8>());
-        let (mut out, leader) = (Writer::<Reports>(&mut bytes), self.leader.unwrap_or(BrokerId(-1)));
+        let mut bytes = Vec::new();
+        let faults = self.faults.iter().map(|fault| *fault as u8).sum::<u8>();
+        let mut out = Writer::<Reports>(&mut bytes);
+        let leader = self.leader.unwrap_or(BrokerId(-1));
         out.put(&self.log_end).put(&self.epoch).put(&leader).put(&self.max_lag).put(&faults).put(&self.in_sync);
         let mut tags = tagged(bytes);
         tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
@@ -268,7 +270,8 @@ impl OperationReport {
     /// Reads the reports in a response's tagged fields; `None` if they are missing or malformed.
     #[must_use]
     pub fn read_all(tags: &Tags) -> Option<Vec<Self>> {
-        let (mut from, mut reports) = (reader(tags)?, Vec::new());
+        let mut from = reader(tags)?;
+        let mut reports = Vec::new();
         while !from.rest().is_empty() {
             let (number, moved) = from.get("operation").ok()?;
             let (ended, progress) = match from.get::<u8>("kind").ok()? {
@@ -292,7 +295,9 @@ impl Field<Reports> for Progress {
     }
 
     fn get(from: &mut Reader<'_, Reports>, name: &'static str) -> Result<Self, FieldError> {
-        let (executor, partitions_left, bytes_left) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        let executor = from.get(name)?;
+        let partitions_left = from.get(name)?;
+        let bytes_left = from.get(name)?;
         let time_left = u64::try_from(from.get::<i64>(name)?).ok().map(Duration::from_millis);
         let waits_for = Some(String::from_utf8_lossy(from.bytes(name)?).into_owned()).filter(|cause| !cause.is_empty());
         Ok(Self { executor, partitions_left, bytes_left, time_left, waits_for })

@@ -40,7 +40,8 @@ fn named(topic: AcknowledgeTopic) -> impl Iterator<Item = Named> {
 }
 
 fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
-    let (mut response, mut lock_ms) = (ShareAcknowledgeResponse::default(), 0);
+    let mut response = ShareAcknowledgeResponse::default();
+    let mut lock_ms = 0;
     match outcome {
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
         Ok((group, parts)) => {

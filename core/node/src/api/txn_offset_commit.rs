@@ -85,7 +85,8 @@ fn split(
     known: Result<&Topic, ErrorCode>,
     topic: TxnOffsetCommitRequestTopic,
 ) -> (TxnOffsetCommitResponseTopic, CommitTopic) {
-    let (mut results, mut partitions) = (Vec::with_capacity(topic.partitions.len()), Vec::new());
+    let mut results = Vec::with_capacity(topic.partitions.len());
+    let mut partitions = Vec::new();
     for offset in topic.partitions {
         let partition = offset.partition_index;
         let result = TxnOffsetCommitResponsePartition::default().with_partition_index(partition);
@@ -142,7 +143,8 @@ impl PendingCommit {
         let view = view.filter(|view| view.leader_epoch().is_some()).ok_or(ErrorCode::NotCoordinator)?;
         let flow = if cx.version >= ADDS_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let verified = view.verification_token(flow);
-        let (transactional_id, producer) = (Arc::clone(&self.transactional_id), self.producer);
+        let transactional_id = Arc::clone(&self.transactional_id);
+        let producer = self.producer;
         let inherited = view.log.open_transaction(producer.id).and_then(|open| view.inherited(open));
         let inherited = inherited.filter(|_| image.membership().supports(Feature::MarkerHistory));
         let topic = CONSUMER_OFFSETS.into();

@@ -34,7 +34,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let is_broker = cx.allows(Operation::ClusterAction, Resource::Cluster);
     let allowed = is_broker || cx.allows(Operation::Alter, Resource::Cluster);
     cx.record(allowed, Operation::Alter, Resource::Cluster);
-    let (mut response, mut calls) = (WriteTxnMarkersResponse::default(), Vec::new());
+    let mut response = WriteTxnMarkersResponse::default();
+    let mut calls = Vec::new();
     for wanted in request.markers {
         let marker = marker(&wanted);
         let mut topics = Vec::with_capacity(wanted.topics.len());

@@ -198,7 +198,8 @@ impl Connection {
             self.front += 1;
             self.bytes -= request.size;
             if let State::Done(mut response) = request.state {
-                let (key, version) = (request.api.key, request.header.api_version);
+                let key = request.api.key;
+                let version = request.header.api_version;
                 self.state.throttle.finish(&self.shared.quotas, now.instant, key, version, &mut response);
                 out.extend(response.map(ConnectionEffect::Send));
             }
@@ -232,7 +233,8 @@ impl Connection {
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Held(body) = &mut request.state else { return Ok(()) };
         let body = std::mem::take(body);
-        let (handle, is_injected) = (request.api.handle, self.state.injected.is_some());
+        let handle = request.api.handle;
+        let is_injected = self.state.injected.is_some();
         // Before a login no quota applies, so unauthenticated clients cannot use up the rates of others.
         if self.gate.is_authenticated() {
             let ConnectionState { throttle, principal, .. } = &mut self.state;
@@ -267,7 +269,8 @@ impl Connection {
         let Some(at) = number.checked_sub(self.front).and_then(|at| usize::try_from(at).ok()) else { return Ok(()) };
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Waiting(waiting) = &mut request.state else { return Ok(()) };
-        let (calls, turn) = (waiting.revocable_calls(), GateContext { now, state: &mut self.state, out });
+        let calls = waiting.revocable_calls();
+        let turn = GateContext { now, state: &mut self.state, out };
         let confirmed = self.gate.confirm(request.api.key, calls.is_some(), turn);
         confirmed.inspect_err(|_| self.outbox.cancelled.extend(calls.unwrap_or_default()))?;
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);

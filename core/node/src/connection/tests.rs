@@ -30,7 +30,8 @@ fn responses_come_in_the_order_of_the_requests() {
     world.hold = false;
     world.run();
     let mut received = || world.receive::<ProduceRequest>(connection, 9).expect("a response");
-    let (first, second) = (received(), received());
+    let first = received();
+    let second = received();
     assert_eq!((first.0, second.0), (1, 2));
     assert_eq!(first.1.responses[0].partition_responses[0].error_code, 0);
     let unknown = second.1.responses[0].partition_responses[0].error_code;

@@ -66,7 +66,8 @@ impl Decisions {
             }
             return known.allowed & bit != 0;
         }
-        let (allowed, bytes) = (decide(), self.bytes + ENTRY_BYTES + name.len());
+        let allowed = decide();
+        let bytes = self.bytes + ENTRY_BYTES + name.len();
         if bytes <= MAX_BYTES {
             self.bytes = bytes;
             self.by_name.insert(name.into(), CachedDecisions { decided: bit, allowed: if allowed { bit } else { 0 } });
@@ -90,10 +91,13 @@ mod tests {
     #[test]
     fn a_random_walk_gets_the_decisions_of_its_epoch_and_principal_within_the_bound() {
         let hash = BuildHasherDefault::<DefaultHasher>::default();
-        let (mut decisions, mut hits, mut fullest) = (Decisions::default(), 0, 0);
+        let mut decisions = Decisions::default();
+        let mut hits = 0;
+        let mut fullest = 0;
         for step in 0..20_000_u64 {
             let draw = |salt: u8, sides: usize| usize::try_from(hash.hash_one((step, salt)) >> 40).unwrap() % sides;
-            let (epoch, principal) = (step / 5_000, Principal::user(&(step / 3_000).to_string()));
+            let epoch = step / 5_000;
+            let principal = Principal::user(&(step / 3_000).to_string());
             let operation = Operation::EVERY[draw(0, Operation::EVERY.len())];
             let kind = ResourceType::EVERY[draw(1, ResourceType::EVERY.len())];
             let name = draw(2, if step % 2 == 0 { 3 } else { 2_000 }).to_string();

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn an_invalid_batch_does_not_hide_a_refused_one_before_it() {
-        let (mut batches, nth) = (LastBatches::default(), |sequence| BatchId { key: (1, 0, 0), epoch: 0, sequence });
+        let mut batches = LastBatches::default();
+        let nth = |sequence| BatchId { key: (1, 0, 0), epoch: 0, sequence };
         let answers =
             [ErrorCode::InvalidRecord, ErrorCode::KafkaStorageError, ErrorCode::InvalidRecord, ErrorCode::None];
         for (sequence, error) in (0..).zip(answers) {

@@ -49,7 +49,8 @@ impl Origin {
     /// The origin of an anonymous client on a PLAINTEXT listener.
     #[must_use]
     pub fn plaintext(listener: Arc<str>, client_host: Arc<str>) -> Self {
-        let (protocol, principal) = (SecurityProtocol::Plaintext, Principal::anonymous());
+        let protocol = SecurityProtocol::Plaintext;
+        let principal = Principal::anonymous();
         Self { listener, client_host, protocol, principal, nonce: [0; 24], is_local: false, uses_localhost: false }
     }
 }

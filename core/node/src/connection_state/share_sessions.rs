@@ -71,7 +71,9 @@ impl ShareSession {
     /// Opens a session, which must then [`reserve`](Self::reserve) its places.
     pub(crate) fn open(count: &Arc<AtomicUsize>, account: &Account, connection: u64, response: u64) -> Self {
         count.fetch_add(1, Relaxed);
-        let (partitions, count, places) = (BTreeMap::new(), Arc::clone(count), account.charge(0));
+        let partitions = BTreeMap::new();
+        let count = Arc::clone(count);
+        let places = account.charge(0);
         Self { epoch: 1, partitions, response, connection, held: 0, worked_at: None, fetches: 0, count, places }
     }
 
@@ -93,7 +95,8 @@ impl ShareSession {
     /// As in Kafka, clients without a login may take all places, if the operator has set their number.
     pub(crate) fn reserve(&mut self, key: &ShareSessionKey, added: usize, settings: &Settings) -> Result<(), Full> {
         let bytes = SESSION_BYTES + key.0.len() + key.1.len() + (self.partitions.len() + added) * PARTITION_BYTES;
-        let (before, all) = (self.places.amount(), settings.max_share_sessions);
+        let before = self.places.amount();
+        let all = settings.max_share_sessions;
         let places = bytes.saturating_mul(all).div_ceil(settings.share_session_bytes.max(1));
         let is_exact = settings.is_max_share_sessions_set && matches!(self.places.account().owner(), Owner::Address(_));
         if places > before && !is_exact {

@@ -174,7 +174,8 @@ impl<S: Shard> Load<S> {
                 }
                 None if slice.next > self.next => {
                     self.replay(&slice.bytes);
-                    (self.next, self.failure) = (slice.next, None);
+                    self.next = slice.next;
+                    self.failure = None;
                     Progress::Yield
                 }
                 None => self.fail_step(now, view, "a read below the high watermark returned no batch"),
@@ -204,7 +205,8 @@ impl<S: Shard> Load<S> {
 
     fn fail_step(&mut self, now: Now, view: &PartitionView, why: &str) -> Progress {
         if self.failure.replace(why.to_owned()).is_none_or(|before| before != why) {
-            let (offset, advice) = (self.next, view.log.is_corrupt().then_some(CORRUPTION_ADVICE));
+            let offset = self.next;
+            let advice = view.log.is_corrupt().then_some(CORRUPTION_ADVICE);
             tracing::error!(topic = S::TOPIC, partition = %view.partition, offset, why, advice, "a coordinator cannot load its log, and serves no requests until a retry succeeds");
         }
         self.pause(now);
@@ -216,7 +218,8 @@ impl<S: Shard> Load<S> {
     fn replay(&mut self, batches: &Bytes) {
         self.bytes += batches.len() as u64;
         for walked in Walk::new(batches) {
-            let (header, batch) = (&walked.header, batches.slice(walked.position..walked.end()));
+            let header = &walked.header;
+            let batch = batches.slice(walked.position..walked.end());
             self.shard.replay_epoch(header.leader_epoch);
             if !header.is_control() {
                 match RecordIter::new(&batch) {

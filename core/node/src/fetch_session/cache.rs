@@ -124,7 +124,9 @@ impl FetchSessions {
         if self.slots.size() == 0 || partitions > MAX_PARTITIONS {
             return None;
         }
-        let (slots, memory, mut cache) = (self.slots.account(owner), self.memory.account(owner), self.cache.lock());
+        let slots = self.slots.account(owner);
+        let memory = self.memory.account(owner);
+        let mut cache = self.cache.lock();
         let has_slot = cache.make_room(now, &slots, 1) || cache.evict_smaller(now, &slots, partitions);
         if !has_slot || !cache.make_room(now, &memory, bytes_of(partitions)) {
             drop(memory.refuse());
@@ -132,7 +134,8 @@ impl FetchSessions {
         }
         let id = cache.draw_id();
         let session = Arc::new(Mutex::new(FetchSession::new(id, uses_topic_ids, connection, viewer)));
-        let (slot, memory) = (slots.charge(1), memory.charge(bytes_of(partitions)));
+        let slot = slots.charge(1);
+        let memory = memory.charge(bytes_of(partitions));
         let entry = Entry { session: Arc::clone(&session), created: now, used: now, partitions, slot, memory };
         cache.entries.insert(id, entry);
         cache.partitions += partitions;
@@ -248,7 +251,8 @@ mod tests {
     #[test]
     fn a_second_owner_gets_half_of_the_slots_or_of_the_memory() {
         for (slots, partitions) in [(10, 1), (100, MAX_PARTITIONS)] {
-            let (cache, blue) = (FetchSessions::new(slots, 7), Owner::User("blue".into()));
+            let cache = FetchSessions::new(slots, 7);
+            let blue = Owner::User("blue".into());
             assert_eq!((0..20).filter_map(|_| create(&cache, 0, partitions)).count(), 10);
             assert_eq!((0..20).filter_map(|_| cache.create(at(0), false, OWNER, None, &blue, partitions)).count(), 5);
             assert_eq!(create(&cache, 0, partitions), None);
@@ -309,7 +313,8 @@ mod tests {
 
     #[test]
     fn ids_are_positive_and_differ_between_seeds() {
-        let (one, other) = (FetchSessions::new(100, 1), FetchSessions::new(100, 2));
+        let one = FetchSessions::new(100, 1);
+        let other = FetchSessions::new(100, 2);
         for _ in 0..100 {
             assert!(create(&one, 0, 1).is_some_and(|id| id > 0));
             assert!(create(&other, 0, 1).is_some_and(|id| id > 0));

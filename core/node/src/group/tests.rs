@@ -369,7 +369,8 @@ fn retention_gets_its_answer_while_every_write_fails() {
         host.fault = Some(Fault::Refused(ErrorCode::KafkaStorageError));
         host.ask(commit(&[(0, offset)], ""));
     }
-    let (epochs, nonces) = (Vec::new(), Vec::new());
+    let epochs = Vec::new();
+    let nonces = Vec::new();
     let query = BacklogQuery { partition: host.partition, leader_epoch: 1, process: 1, epochs, nonces, unread: [0; 3] };
     let token = host.ask(GroupRequest::Share(ShareRequest::Backlog("q".into(), Box::new(query))));
     host.advance(100);

@@ -40,7 +40,8 @@ impl HostedConnection {
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, raw: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
-        let (id, caller) = (self.id, Caller::Connection(self.id));
+        let id = self.id;
+        let caller = Caller::Connection(self.id);
         let directory = &host.context().front.directory;
         let (now, doubt) = directory.clock().read(raw);
         self.core.set_clock_doubt(timestamp_doubt(directory, now, doubt), directory.clock().unrefuted_lead(raw, now));
@@ -60,7 +61,8 @@ impl HostedConnection {
                     host.send(Message::Connection(id, ConnectionEvent::Continue(number)))
                 }
                 ConnectionEffect::Download(awaited) => {
-                    let (reader, complete) = (host.context().front.remote.clone(), host.completer());
+                    let reader = host.context().front.remote.clone();
+                    let complete = host.completer();
                     let done = move || Message::Connection(id, ConnectionEvent::Downloaded);
                     if !reader.wait(id.0, &awaited, move || complete(done())) {
                         host.send(done());

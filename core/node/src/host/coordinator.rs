@@ -32,7 +32,8 @@ pub struct HostedCoordinator {
 impl HostedCoordinator {
     /// Creates the coordinator that keeps its state in the partition of `view`.
     pub(super) fn new(id: CoordinatorId, view: Arc<PartitionView>, host: &mut impl Host) -> Self {
-        let (partition, seed) = (view.partition, host.seed());
+        let partition = view.partition;
+        let seed = host.seed();
         let front = &host.context().front;
         let kind = match id {
             CoordinatorId::Group(_) => {
@@ -80,7 +81,8 @@ impl HostedCoordinator {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
         let directory = &host.context().front.directory;
-        let (image, (now, doubt)) = (directory.image(), directory.clock().read(now));
+        let image = directory.image();
+        let (now, doubt) = directory.clock().read(now);
         match &mut self.kind {
             Kind::Group(core, _) => {
                 core.set_image(image);
@@ -123,7 +125,8 @@ fn carry_out<R>(
     answer: impl Fn(R) -> Answer,
     host: &mut impl Host,
 ) -> bool {
-    let (caller, mut stopped) = (id.caller(), false);
+    let caller = id.caller();
+    let mut stopped = false;
     for effect in effects.drain(..) {
         match effect {
             CoordinatorEffect::Answer { to, response } => reply(to, answer(response), host),

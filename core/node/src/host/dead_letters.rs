@@ -77,7 +77,8 @@ fn compose(
             return Ok(());
         }
     };
-    let (mut downloads, mut read) = (Downloads::default(), Read::default());
+    let mut downloads = Downloads::default();
+    let mut read = Read::default();
     let mut tiers = BothTiers {
         front: &front,
         view: &view,
@@ -158,7 +159,8 @@ impl Read {
         match tiers.read(job.offset, end, 1, true, false) {
             Ok((slice, _)) if slice.cold.is_some() => self.cold.extend(slice.cold),
             Ok((slice, _)) if slice.next > job.offset => {
-                (self.bytes, self.end) = (self.bytes + slice.bytes.len(), slice.next);
+                self.bytes = self.bytes + slice.bytes.len();
+                self.end = slice.next;
                 self.batches.extend(Some(slice.bytes).filter(|batch| !batch.is_empty()));
                 return true;
             }

@@ -72,7 +72,8 @@ impl HostedGossip {
             if !is_registered && self.sessions.is_empty() {
                 return;
             }
-            let (core, meter) = (Gossip::new(me, host.seed()), LoadMeter::default());
+            let core = Gossip::new(me, host.seed());
+            let meter = LoadMeter::default();
             self.running = Some(Box::new(Running { core, meter, next_measure: now, timer: Instant::NEVER }));
             events.extend(self.sessions.iter().copied().map(GossipEvent::SessionUp));
         }
@@ -112,7 +113,8 @@ impl HostedGossip {
     fn run(&mut self, now: Instant, events: impl IntoIterator<Item = GossipEvent>, host: &mut impl Host) {
         let Some(running) = &mut self.running else { return };
         let measured = (running.next_measure <= now).then(|| running.measure(now, host));
-        let (mut effects, mut has_changed) = (Vec::new(), false);
+        let mut effects = Vec::new();
+        let mut has_changed = false;
         measured.into_iter().chain(events).for_each(|event| running.core.step(now, event, &mut effects));
         for effect in effects {
             match effect {
@@ -139,7 +141,8 @@ impl HostedGossip {
 impl Running {
     fn measure(&mut self, now: Instant, host: &impl Host) -> GossipEvent {
         self.next_measure = now.after(MEASURE_INTERVAL);
-        let (directory, me) = (&host.context().front.directory, host.context().me);
+        let directory = &host.context().front.directory;
+        let me = host.context().me;
         let (stored_bytes, bytes_per_second) = self.meter.load(now, || directory.log_sizes());
         let own = directory.contacts().get(me.key.broker);
         let own = own.filter(|own| (own.directory, own.incarnation) == (me.key.directory, me.incarnation));
@@ -161,7 +164,8 @@ fn process(image: &Image, me: ReplicaInstance) -> Option<Process> {
 
 /// Stores the address from another broker's gossip report, so that the next attempt to connect to that broker uses it.
 fn learn(report: Report, directory: &Directory) {
-    let (Process { broker, incarnation, .. }, image) = (report.process, directory.image());
+    let Process { broker, incarnation, .. } = report.process;
+    let image = directory.image();
     if report.digest.contradicts(&image) {
         tracing::error!(%broker, epoch = image.epoch(), "a broker gossips other metadata for the same epoch");
     }

@@ -53,7 +53,8 @@ impl HostedKeeper {
     pub(super) fn step(&mut self, now: Now, ended: Option<(CallPurpose, Outcome)>, host: &mut impl Host) {
         let directory = Arc::clone(&host.context().front.directory);
         let image = directory.image();
-        let (is_needed, tiering) = (needs_store(&image), image.tiering());
+        let is_needed = needs_store(&image);
+        let tiering = image.tiering();
         self.deadline = None;
         if !is_needed && ended.is_none() {
             return;
@@ -62,7 +63,8 @@ impl HostedKeeper {
             let grace = image.local().config.get(REMOTE_SWEEP_INTERVAL_MS).unsigned_abs();
             StoreKeeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
         });
-        let (is_executor, health) = (is_executor(&directory), directory.store());
+        let is_executor = is_executor(&directory);
+        let health = directory.store();
         let certain = Now { wall: now.wall.saturating_sub(self.clock_doubt), ..now };
         let context =
             KeeperContext { now: certain, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };

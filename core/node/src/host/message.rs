@@ -99,7 +99,8 @@ impl Message {
 
     /// Returns a function that turns the result of the flush `work` into the message for its replica.
     pub fn flushed(partition: TopicPartition, work: &FlushWork) -> impl FnOnce(Result<(), DiskError>) -> Self + use<> {
-        let (upto, epoch) = (work.upto, work.epoch);
+        let upto = work.upto;
+        let epoch = work.epoch;
         move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
     }
 

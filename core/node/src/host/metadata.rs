@@ -97,7 +97,8 @@ impl HostedMetadata {
     /// delivers must be [`MetadataEvent::Start`].
     #[must_use]
     pub fn new(core: MetadataCore, remembered: BTreeMap<TopicPartition, StoredHardState>) -> Self {
-        let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
+        let opening = BTreeSet::new();
+        let deleted = BTreeSet::new();
         Self {
             maybe_forgotten: MaybeForgotten::after(core.image()),
             core,
@@ -217,7 +218,8 @@ impl HostedMetadata {
                 self.to_write.push(JournalWrite { token, records, snapshot, needs_snapshot: false });
             }
             MetadataEffect::Replace { token, snapshot } => {
-                let (records, snapshot) = (Vec::new(), Some(snapshot));
+                let records = Vec::new();
+                let snapshot = Some(snapshot);
                 self.to_write.push(JournalWrite { token, records, snapshot, needs_snapshot: true });
             }
             MetadataEffect::SendPeer { to, bytes } => {
@@ -330,7 +332,8 @@ impl HostedMetadata {
     }
 
     fn start_replica(&self, opened: OpenedLog, host: &mut impl Host) {
-        let (partition, context) = (opened.partition, host.context());
+        let partition = opened.partition;
+        let context = host.context();
         let front = Arc::clone(&context.front);
         let Some(mut parts) = opened.into_parts(&front, context.me, context.timing, Arc::clone(&context.send_budget))
         else {

@@ -25,7 +25,8 @@ impl LogToOpen {
     /// Opens and recovers the log. It blocks on the disk.
     #[must_use]
     pub fn open(self, disk: &Arc<dyn Disk>, now: Now) -> OpenResult {
-        let (partition, config) = (self.partition, self.config.clone());
+        let partition = self.partition;
+        let config = self.config.clone();
         let result = match Log::open(disk, &partition_dir(partition), partition, config, &self.remembered.known, now) {
             Ok((log, recovery)) => {
                 Ok(OpenedLog { partition, log, recovery, hard_state: self.remembered.hard_state, voters: self.voters })

@@ -127,7 +127,8 @@ impl HostedPartition {
 
     /// Counts an election that has begun without waiting, and frees the permit of one that has ended.
     fn update_permit(&mut self, now: Now, host: &mut impl Host) {
-        let (raft, directory) = (self.consensus(), &host.context().front.directory);
+        let raft = self.consensus();
+        let directory = &host.context().front.directory;
         // A replica whose disk has failed keeps its role, but its election never ends.
         let campaigns = matches!(raft.role(), RoleKind::Prospective | RoleKind::Candidate)
             && raft.deadline() != Instant::NEVER

@@ -39,7 +39,8 @@ impl QueueCalls {
             return host.send(Message::Replica(at, event));
         }
         // The log may be that of a later epoch by now. The replica then ignores the answer.
-        let (epochs, nonces) = (view.last_epochs(question.epoch), view.nonces().to_vec());
+        let epochs = view.last_epochs(question.epoch);
+        let nonces = view.nonces().to_vec();
         let query = BacklogQuery {
             partition: at,
             leader_epoch: question.epoch,

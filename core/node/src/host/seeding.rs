@@ -137,7 +137,8 @@ impl Seeding {
                 }
             },
             Ended::Write(records) => {
-                let (mut log, mut state) = (self.logs.remove(&partition)?.0, wal::HardState::default());
+                let mut log = self.logs.remove(&partition)?.0;
+                let mut state = wal::HardState::default();
                 records.iter().for_each(|record| state.apply(record));
                 log.remembered = StoredHardState::of(&state, true);
                 return Some(log);
@@ -166,7 +167,8 @@ fn has_folder(seed: &Seed, partition: TopicPartition, image: &Image) -> bool {
 }
 
 fn seed(log: &LogToOpen, is_alone: bool, image: &Image, host: &impl Host) -> Box<Seed> {
-    let (context, epoch) = (host.context(), restore_epoch(generation(image, log.partition)));
+    let context = host.context();
+    let epoch = restore_epoch(generation(image, log.partition));
     let mut seed = Box::new(Seed::new(Arc::clone(&context.disk), log.partition, log.config.clone(), epoch, is_alone));
     // A replica that joins later copies its log from the leader before it votes.
     if log.voters.iter().all(|voter| voter.key != context.me.key) {

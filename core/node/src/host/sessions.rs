@@ -146,7 +146,8 @@ impl HostedSessions {
     }
 
     fn receive(&mut self, now: Now, from: ReplicaInstance, message: SubsystemMessage, host: &mut impl Host) {
-        let (broker, body) = (from.key.broker, message.body);
+        let broker = from.key.broker;
+        let body = message.body;
         match message.subsystem {
             Subsystem::Metadata => host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into()),
             Subsystem::Leaders => self.step_leaders(now, LeadersEvent::Subsystem { from, body }, host),

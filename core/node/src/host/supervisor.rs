@@ -167,7 +167,8 @@ impl Supervisor {
     }
 
     fn start(&mut self, hosted: HostedPartition, host: &mut impl Host) {
-        let (partition, view) = (hosted.partition(), hosted.view().cloned());
+        let partition = hosted.partition();
+        let view = hosted.view().cloned();
         if self.running.contains(&partition) {
             return host.started_twice(partition);
         }

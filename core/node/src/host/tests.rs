@@ -54,7 +54,8 @@ fn a_retiring_replica_learns_the_leader_on_another_broker() {
 fn a_restored_broker_recovers_the_empty_replicas_that_it_had_before_it_registered() {
     let recovers = |incarnation| {
         let (mut world, before) = world("before");
-        let (mut forgotten, me) = (remembered::MaybeForgotten::default(), world.storage.me());
+        let mut forgotten = remembered::MaybeForgotten::default();
+        let me = world.storage.me();
         let image = world.shared.directory.image();
         forgotten.published(&image, &image, ReplicaInstance { incarnation, ..me });
         let after = world.placed("after", &[&[1, 2]]);
@@ -81,7 +82,8 @@ fn a_replica_recovers_if_a_forced_log_brings_back_a_topic_that_its_broker_has_de
     let mut forced = Replay::new(LocalState::default());
     records.iter().for_each(|record| forced.feed(record).unwrap());
     apply(&mut before, &Entry::new(vec![Change::DeleteTopic { id: deleted }])).unwrap();
-    let (forced, empty) = (forced.finish().unwrap(), Image::new(LocalState::default()));
+    let forced = forced.finish().unwrap();
+    let empty = Image::new(LocalState::default());
     let recovering = |replayed: &Image, published: &[&Image]| {
         let mut forgotten = remembered::MaybeForgotten::after(replayed);
         for (last, image) in [&empty].iter().chain(published).zip(published) {
@@ -98,8 +100,11 @@ fn a_replica_recovers_if_a_forced_log_brings_back_a_topic_that_its_broker_has_de
 #[test]
 fn a_violation_is_published_until_its_witness_is_removed() {
     let (world, id) = world("t");
-    let (partition, me, mut host) = (TopicPartition::new(id, 0), world.storage.me(), recorder::Recorder::new(&world));
-    let (first, state) = (millrace_raft::Configuration::default(), millrace_replica::HardState::default());
+    let partition = TopicPartition::new(id, 0);
+    let me = world.storage.me();
+    let mut host = recorder::Recorder::new(&world);
+    let first = millrace_raft::Configuration::default();
+    let state = millrace_replica::HardState::default();
     let witness = millrace_replica::Witness::new(partition, me, &state, first, Duration::from_secs(1));
     let mut hosted = HostedPartition::witness(witness);
     let leader = ReplicaInstance { key: ReplicaKey { broker: BrokerId(2), ..me.key }, incarnation: 1 };
@@ -142,7 +147,8 @@ fn a_doubted_clock_does_not_end_the_grace_period_of_a_purge() {
     let two_days = 48 * 3_600_000;
     for doubt in [i64::MAX, two_days, 0] {
         let world = World::with_config(1, &[("remote.store.url", "/store")]);
-        let (directory, mut host) = (&world.shared.directory, recorder::Recorder::new(&world));
+        let directory = &world.shared.directory;
+        let mut host = recorder::Recorder::new(&world);
         let mut image = Image::clone(&directory.image());
         let emptied = TieringChange::SetPurge("c/t/".to_owned(), Some(0));
         apply(&mut image, &Entry::new(vec![Change::Tiering(emptied)])).unwrap();
@@ -171,7 +177,8 @@ fn only_a_replica_that_the_metadata_do_not_name_is_retired() {
 fn replicas_of_a_deleted_topic_get_no_events() {
     let (world, id) = world("t");
     let node = &world.shared;
-    let (here, gone) = (TopicPartition::new(id, 0), TopicPartition::new(TopicId(Uuid::from_u128(9)), 0));
+    let here = TopicPartition::new(id, 0);
+    let gone = TopicPartition::new(TopicId(Uuid::from_u128(9)), 0);
     let Some(ReplicaEvent::Target(target)) = retarget(node, here) else { panic!("it has a target") };
     assert_eq!(target.voters.len(), 2);
     assert!(configure(node, here, Box::default()).is_some());

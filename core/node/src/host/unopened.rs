@@ -31,7 +31,8 @@ struct Attempts {
 impl UnopenedLogs {
     /// Notes a failed attempt, and plans the next one if the failure is passing.
     pub(super) fn fail(&mut self, now: Instant, mut log: LogToOpen, failure: &Failure) {
-        let (partition, cause) = (log.partition, failure.to_string());
+        let partition = log.partition;
+        let cause = failure.to_string();
         self.trying.remove(&partition);
         let attempts = self.logs.entry(partition).or_default();
         if !failure.is_passing() {
@@ -95,7 +96,8 @@ mod tests {
     #[test]
     fn attempts_back_off_are_bounded_and_end_at_a_lasting_failure_or_a_deletion() {
         let lacking = DiskError::NoDescriptor { path: "a".into() };
-        let (mut logs, passing) = (UnopenedLogs::default(), Failure::new(Activity::Opening, lacking.clone()));
+        let mut logs = UnopenedLogs::default();
+        let passing = Failure::new(Activity::Opening, lacking.clone());
         let at = |ms| Instant::ZERO.after(Duration::from_millis(ms));
         (0..6).for_each(|number| logs.fail(at(0), log(number), &passing));
         assert!(logs.next(at(99)).is_none());

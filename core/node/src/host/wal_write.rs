@@ -138,7 +138,8 @@ impl WalWrite {
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let disk = Arc::clone(&host.context().disk);
     let mut removal = PartitionRemoval::new(Arc::clone(&disk), partition);
-    let (complete, journal) = (host.completer(), host.context().journal.clone());
+    let complete = host.completer();
+    let journal = host.context().journal.clone();
     host.run(StorageJob::removal("remove a partition", move || {
         // The shared journal keeps files open, and with them their space. A replay skips a missing file.
         let _space_stays_used = journal.release(partition, Offset::MAX);

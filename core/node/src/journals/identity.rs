@@ -58,7 +58,8 @@ pub fn judge_identity(
     listed: Option<&str>,
     new: NewIdentity,
 ) -> Option<IdentityFault> {
-    let (stored, noted) = (stored_identity(disk).transpose()?, noted_id(disk));
+    let stored = stored_identity(disk).transpose()?;
+    let noted = noted_id(disk);
     let read_wal = || Wal::inspect(disk, Path::new(WAL_DIR)).ok();
     let has_others = image.is_some_and(|image| image.brokers().len() > 1);
     let error = match stored {
@@ -74,7 +75,8 @@ pub fn judge_identity(
         Err(error @ (DataDirError::Malformed { .. } | DataDirError::LostIdentity { .. })) => error,
         Err(error) => return Some(IdentityFault { error, derived: None, heals: false }),
     };
-    let (wal, is_version) = (read_wal(), matches!(error, DataDirError::UnknownVersion { .. }));
+    let wal = read_wal();
+    let is_version = matches!(error, DataDirError::UnknownVersion { .. });
     let logged = wal.as_ref().and_then(|wal| Some(wal.starts.last()?.directory));
     let only = image.filter(|_| !has_others).and_then(|image| Some(image.brokers().values().next()?.directory));
     let confirmed = [logged, noted].into_iter().flatten().find(|id| registration(image, *id).is_some());

@@ -134,7 +134,8 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     }
     let mut replay = Replay::new(LocalState { config: config.clone(), ..LocalState::default() });
     metadata.records.iter().try_for_each(|record| replay.feed(record))?;
-    let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
+    let image = replay.restore()?.chosen();
+    let logs = list_logs(&**dir.disk())?;
     let me = image.broker_on(dir.identity().directory_id).map(|own| own.id);
     let mut left = Left { wal: salvaged, image, is_merged: false, changed: Vec::new(), logs, has_others: false, me };
     if (may_lag || !wal.is_noted)
@@ -191,7 +192,8 @@ impl Left {
 
     /// Whether the write-ahead log has a later start than the metadata, and no salvage or restore explains that.
     fn has_unregistered_start(&self, dir: &DataDir) -> bool {
-        let (registered, last) = (self.registered(dir), self.wal.incarnation());
+        let registered = self.registered(dir);
+        let last = self.wal.incarnation();
         (1..last).contains(&registered) && restoration_of(registered) == restoration_of(last)
     }
 
@@ -242,7 +244,8 @@ impl Left {
 
     /// Whether other brokers have what this one has lost.
     fn finds_others(&self, dir: &DataDir, has_all_metadata: bool, lists_others: bool) -> bool {
-        let (image, identity) = (&self.image, dir.identity());
+        let image = &self.image;
+        let identity = dir.identity();
         let registered = image.brokers().values().map(|broker| broker.directory);
         let mut named = registered.chain(image.acceptors().iter().map(|acceptor| acceptor.directory));
         let has_met = self.wal.peers().into_iter().any(|peer| !image.membership().has_removed_id(peer));
@@ -305,7 +308,8 @@ impl Judgement {
     #[must_use]
     pub fn damages(&self) -> Vec<JournalDamage> {
         let damage = |journal: &JournalRemains| {
-            let (file, what) = (journal.file.clone(), journal.fault.clone()?);
+            let file = journal.file.clone();
+            let what = journal.fault.clone()?;
             Some(JournalDamage { file, what, is_lossless: journal.is_whole })
         };
         [&self.wal, &self.metadata].into_iter().filter_map(damage).collect()

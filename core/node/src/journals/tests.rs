@@ -66,7 +66,8 @@ fn registration(id: i32) -> Change {
 }
 
 fn creation(number: u128) -> Change {
-    let (id, partitions) = (TopicId(uuid::Uuid::from_u128(number)), vec![Assignment::new(vec![ME.broker])]);
+    let id = TopicId(uuid::Uuid::from_u128(number));
+    let partitions = vec![Assignment::new(vec![ME.broker])];
     Change::CreateTopic(TopicRecord { id, name: format!("t{number}"), partitions, overrides: BTreeMap::new() })
 }
 
@@ -74,7 +75,8 @@ fn creation(number: u128) -> Change {
 fn stopped(brokers: i32) -> SimDisk {
     let disk = SimDisk::new(1, FaultPlan::default());
     let dir = open(&disk);
-    let (mut wal, (mut journal, ..)) = (dir.open_wal(options(), 1, 0).unwrap(), dir.open_metadata(options()).unwrap());
+    let mut wal = dir.open_wal(options(), 1, 0).unwrap();
+    let (mut journal, ..) = dir.open_metadata(options()).unwrap();
     let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 };
     let mut image = Image::new(LocalState::default());
     for change in [genesis].into_iter().chain((1..=brokers).map(registration)).chain((1..=TOPICS).map(creation)) {
@@ -121,14 +123,16 @@ fn damage(disk: &SimDisk, name: &str, how: Damage) {
 }
 
 fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) {
-    let (disk, case) = (stopped(brokers), format!("{brokers} brokers, {name}, {how:?}, noted: {is_noted}"));
+    let disk = stopped(brokers);
+    let case = format!("{brokers} brokers, {name}, {how:?}, noted: {is_noted}");
     if !is_noted {
         disk.remove_file(Path::new(JOURNAL_ENDS)).unwrap();
     }
     assert_eq!(judged(&open(&disk)).damages(), [], "{case}");
     damage(&disk, name, how);
     let dir = open(&disk);
-    let (judgement, is_lossless) = (judged(&dir), matches!(how, Damage::Bit | Damage::FirstBlock));
+    let judgement = judged(&dir);
+    let is_lossless = matches!(how, Damage::Bit | Damage::FirstBlock);
     let found: Vec<_> = judgement.damages().iter().map(|it| (it.file.starts_with(name), it.is_lossless)).collect();
     assert_eq!(found, [(true, is_lossless)], "{case}");
     // Nothing else in this directory names the other brokers.
@@ -139,7 +143,8 @@ fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) 
     assert_eq!(judgement.salvage(&dir, &options(), 0).unwrap().len(), usize::from(how != Damage::Removal), "{case}");
     for _start in 0..2 {
         assert_eq!(judged(&dir).damages(), [], "{case}");
-        let (wal, (_, records, _)) = (dir.open_wal(options(), 2, 9).unwrap(), dir.open_metadata(options()).unwrap());
+        let wal = dir.open_wal(options(), 2, 9).unwrap();
+        let (_, records, _) = dir.open_metadata(options()).unwrap();
         assert_eq!(restoration_of(wal.starts().current.incarnation) == 0, is_lossless, "{case}");
         let mut replay = Replay::new(LocalState::default());
         records.iter().for_each(|record| replay.feed(record).unwrap());
@@ -285,7 +290,8 @@ fn a_rebuilt_log_accepts_the_records_that_fill_its_lost_front() {
 fn a_rebuilt_replica_deletes_what_it_has_noted_and_nothing_else() {
     for (deleted, loses_front) in [(0, true), (1, false)] {
         let disk = stopped(3);
-        let (dir, path) = (open(&disk), |base: i64| partition_dir(LOG).join(format!("{base:020}.log")));
+        let dir = open(&disk);
+        let path = |base: i64| partition_dir(LOG).join(format!("{base:020}.log"));
         let known = RecoveryInput { log_start: Some(deleted), ..RecoveryInput::default() };
         let log = Log::open(dir.disk(), &partition_dir(LOG), LOG, LogConfig::default(), &known, Now::default());
         log.unwrap().0.note_start();

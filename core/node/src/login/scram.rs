@@ -57,7 +57,8 @@ impl Challenge {
             return Err(Refusal::of(&user, candidate.reason()));
         }
         let nonce = format!("{client_nonce}{fresh}");
-        let (salt, iterations) = (STANDARD.encode(&candidate.credential.salt), candidate.credential.iterations);
+        let salt = STANDARD.encode(&candidate.credential.salt);
+        let iterations = candidate.credential.iterations;
         let answer = format!("r={nonce},s={salt},i={iterations}");
         let transcript = format!("{},{answer}", opening.rest);
         Ok((Self { user, candidate, header: opening.header.to_owned(), nonce, transcript }, answer))

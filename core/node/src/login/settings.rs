@@ -107,7 +107,8 @@ mod tests {
             ("listener.name.outside.oauthbearer.sasl.oauthbearer.expected.audience", "a, b"),
         ]);
         let logins = Logins::new(&config.unwrap());
-        let (outside, other) = (logins.of("OUTSIDE"), logins.of("INSIDE"));
+        let outside = logins.of("OUTSIDE");
+        let other = logins.of("INSIDE");
         assert_eq!(outside.mechanisms, [SaslMechanism::OAuthBearer]);
         assert_eq!(outside.tokens.audiences, ["a", "b"]);
         assert_eq!(outside.max_lifetime(SaslMechanism::OAuthBearer), Some(Duration::from_secs(5)));

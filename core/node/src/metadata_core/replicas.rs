@@ -139,7 +139,8 @@ fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &m
 }
 
 fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
-    let (old, new) = (before.topic_by_id(id), after.topic_by_id(id));
+    let old = before.topic_by_id(id);
+    let new = after.topic_by_id(id);
     let same = old.zip(new).is_none_or(|(old, new)| old.settings == new.settings)
         && (new.is_none_or(|new| new.adopted.is_none()) || before.link().is_some() == after.link().is_some())
         && before.membership().feature_level == after.membership().feature_level

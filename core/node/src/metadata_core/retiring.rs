@@ -123,7 +123,8 @@ impl RetiringReplicas {
             match &change {
                 MetadataEffect::CreateReplica { partition, config, .. } => match self.parts.get(partition) {
                     Some(ReplicaKind::Replica) => {
-                        let (partition, config) = (*partition, config.clone());
+                        let partition = *partition;
+                        let config = config.clone();
                         out.push(MetadataEffect::RetireReplica { partition, retire: false });
                         out.push(MetadataEffect::ConfigureReplica { partition, config });
                         out.push(MetadataEffect::RetargetReplica { partition });

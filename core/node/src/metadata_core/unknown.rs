@@ -52,7 +52,8 @@ impl UnknownLogs {
         image: &Image,
         out: &mut Vec<MetadataEffect>,
     ) -> Vec<(TopicPartition, ReplicaKind)> {
-        let (before, mut listed) = (self.logs.len(), Vec::new());
+        let before = self.logs.len();
+        let mut listed = Vec::new();
         self.logs.retain(|&partition, log| {
             if is_deleted(image, partition.topic) {
                 out.push(MetadataEffect::DeleteReplica { partition });

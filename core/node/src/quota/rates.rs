@@ -187,9 +187,12 @@ impl Quotas {
             });
             Some(Limit::new(bound, self.window, meter))
         };
-        let (produce, fetch) = (limit(QuotaKey::ProducerByteRate), limit(QuotaKey::ConsumerByteRate));
-        let (request, mutation) = (limit(QuotaKey::RequestPercentage), limit(QuotaKey::ControllerMutationRate));
-        let (principal, client_id) = (principal.clone(), client_id.to_owned());
+        let produce = limit(QuotaKey::ProducerByteRate);
+        let fetch = limit(QuotaKey::ConsumerByteRate);
+        let request = limit(QuotaKey::RequestPercentage);
+        let mutation = limit(QuotaKey::ControllerMutationRate);
+        let principal = principal.clone();
+        let client_id = client_id.to_owned();
         Account { version, principal, client_id, produce, fetch, request, mutation }
     }
 
@@ -224,7 +227,8 @@ impl Quotas {
                 return Admission::Close(delay);
             }
         }
-        let (bound, meter) = (self.connections.0.load(Relaxed), &self.connections.1);
+        let bound = self.connections.0.load(Relaxed);
+        let meter = &self.connections.1;
         if bound >= i64::from(i32::MAX) {
             return Admission::Serve(Duration::ZERO);
         }

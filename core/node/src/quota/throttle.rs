@@ -131,7 +131,8 @@ impl Throttle {
         if self.take_turn() || wait.is_zero() {
             return Some(bytes);
         }
-        (self.is_fetch_empty, self.has_turn) = (true, true);
+        self.is_fetch_empty = true;
+        self.has_turn = true;
         self.impose(quotas, now, QuotaKey::ConsumerByteRate, wait);
         None
     }
@@ -208,7 +209,8 @@ impl Throttle {
 
     /// Mutes the connection for `wait`, unless it is already muted for longer.
     fn impose(&mut self, quotas: &Quotas, now: Instant, kind: QuotaKey, wait: Duration) {
-        let (from, until) = (self.mute.map_or(now, |mute| mute.until.max(now)), now.after(wait));
+        let from = self.mute.map_or(now, |mute| mute.until.max(now));
+        let until = now.after(wait);
         if until > from {
             quotas.count_wait(kind, until.since(from));
             self.mute = Some(Mute { until, check: until.min(now.after(CHECK_INTERVAL)) });

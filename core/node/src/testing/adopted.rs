@@ -11,7 +11,8 @@ use super::World;
 impl World {
     /// Makes the topic a mirror of the link `old`, in the metadata only. Returns its public id.
     pub(crate) fn adopt(&mut self, id: TopicId) -> TopicId {
-        let (public, cluster_id) = (TopicId(Uuid::from_u128(0x50)), "source".to_owned());
+        let public = TopicId(Uuid::from_u128(0x50));
+        let cluster_id = "source".to_owned();
         let adopted = Adopted { source_cluster: cluster_id.clone(), source_id: Some(public), ..Adopted::default() };
         let link = Link {
             name: "old".to_owned(),

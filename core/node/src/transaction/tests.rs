@@ -201,7 +201,8 @@ fn a_decision_is_flushed_before_its_markers_and_survives_a_power_loss() {
 #[test]
 fn each_version_gets_an_error_code_that_it_knows() {
     let mut broker = Broker::new();
-    let (old, new) = (broker.init(), broker.init());
+    let old = broker.init();
+    let new = broker.init();
     for (version, error) in [(1, ErrorCode::InvalidProducerEpoch), (2, ErrorCode::ProducerFenced)] {
         assert_eq!(broker.add(version, old, &[0], false), [error]);
         assert_eq!(broker.request(version, &add_offsets(old)).error_code, error.code());
@@ -221,7 +222,9 @@ fn each_version_gets_an_error_code_that_it_knows() {
 #[test]
 fn a_request_on_an_abandoned_connection_closes_it() {
     let mut broker = Broker::new();
-    let (producer, old, new) = (broker.init(), broker.connection, broker.world.connect());
+    let producer = broker.init();
+    let old = broker.connection;
+    let new = broker.world.connect();
     broker.connection = new;
     broker.add(3, producer, &[0], false);
     broker.connection = old;

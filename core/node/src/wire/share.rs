@@ -82,7 +82,8 @@ pub(crate) fn encode_share_acknowledge(
 /// Encodes the body of a `DescribeShareGroupOffsets` response. Version 1 has the `lags`, one for each partition in the
 /// order of the response.
 pub(crate) fn encode_share_offsets(groups: &[Group], lags: &[i64], version: i16) -> Result<Frame, WireError> {
-    let (mut writer, mut lags) = (Writer::new(version, true), lags.iter().copied());
+    let mut writer = Writer::new(version, true);
+    let mut lags = lags.iter().copied();
     writer.buffer.put_i32(0); // throttle time
     writer.length(Some(groups.len()))?;
     for group in groups {

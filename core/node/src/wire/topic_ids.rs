@@ -60,7 +60,8 @@ fn decode_without_ids<T: Request>(
     body: &Bytes,
     walk: impl FnOnce(&mut FieldCopier<'_>) -> Option<()>,
 ) -> Result<(T, Vec<Uuid>), WireError> {
-    let (api, version) = (T::KEY, OFFSET_TOPIC_IDS_FROM);
+    let api = T::KEY;
+    let version = OFFSET_TOPIC_IDS_FROM;
     lengths::check_request(api, version, body).map_err(|error| WireError::of_lengths(api, version, error))?;
     let mut cutter = FieldCopier { rest: body, copied: BytesMut::with_capacity(body.len()), ids: Vec::new() };
     walk(&mut cutter).ok_or_else(|| WireError::Truncated { api, version, field: "topics".to_owned() })?;
@@ -103,7 +104,8 @@ impl FieldCopier<'_> {
         for _ in 0..self.length()? {
             fields(self)?;
             for _ in 0..self.varint()? {
-                let (_tag, size) = (self.varint()?, self.varint()?);
+                let _tag = self.varint()?;
+                let size = self.varint()?;
                 self.copy(size)?;
             }
         }

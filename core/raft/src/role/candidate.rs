@@ -56,7 +56,8 @@ impl State {
     /// Returns the epoch for an election that may lose committed records. The last epochs of a generation stay free for
     /// ordinary elections.
     pub(crate) fn epoch_after_loss(&self) -> LeaderEpoch {
-        let (next, step) = (self.next_epoch(), LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
+        let next = self.next_epoch();
+        let step = LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0);
         let has_room = generation_of(next.saturating_add(64 * step)) == generation_of(next);
         if self.settings().marks_losses && has_room { next.saturating_add(step) } else { next }
     }

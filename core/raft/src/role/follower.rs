@@ -61,12 +61,16 @@ impl Follower {
     /// Forgets the pending fetch, so that the follower sends a new one. If its disk is full, the follower instead waits
     /// for the host to trigger the fetch.
     pub(crate) const fn fetch_lost(&mut self) {
-        (self.is_waiting, self.awaited_flush) = (self.is_full, None);
+        self.is_waiting = self.is_full;
+        self.awaited_flush = None;
     }
 
     /// Fetches in a new stream, because the pending fetch or a response is lost.
     pub(crate) const fn begin_anew(&mut self) {
-        (self.is_waiting, self.awaited_flush, self.stream, self.streamed_to) = (false, None, 0, 0);
+        self.is_waiting = false;
+        self.awaited_flush = None;
+        self.stream = 0;
+        self.streamed_to = 0;
     }
 
     /// Makes the follower send a new fetch, at the host's request.
@@ -108,7 +112,8 @@ impl Follower {
         let request = fetch_request(state);
         let is_copy = request.copying.is_some() || request.prefix.is_some() || request.compared > 0;
         if is_copy || state.is_witness() || state.settings().stream_window == 0 {
-            (self.stream, self.streamed_to) = (0, 0);
+            self.stream = 0;
+            self.streamed_to = 0;
         } else if self.stream == 0 {
             self.stream = state.next_stream();
         }
@@ -116,7 +121,8 @@ impl Follower {
     }
 
     pub(crate) const fn append_refused(&mut self) {
-        (self.is_waiting, self.is_full) = (true, true);
+        self.is_waiting = true;
+        self.is_full = true;
     }
 
     /// Called when a fetch response arrives; allows the next fetch.
@@ -160,14 +166,17 @@ impl Follower {
         if state.is_busy() || !state.takes_part() {
             return;
         }
-        let (epoch, acknowledged, recovering) = (state.epoch(), state.acknowledged(), state.is_recovering());
+        let epoch = state.epoch();
+        let acknowledged = state.acknowledged();
+        let recovering = state.is_recovering();
         let report = Some((acknowledged, recovering));
         if self.has_gap(state) && !self.is_full {
             self.begin_anew();
         }
         self.awaited_flush.take_if(|end| acknowledged.offset >= state.log.end().min(*end));
         if !self.is_waiting && self.awaited_flush.is_none() && state.log.is_start_durable() {
-            (self.is_waiting, self.reported) = (true, report);
+            self.is_waiting = true;
+            self.reported = report;
             let request = self.next_fetch(state);
             state.send(self.leader, Message::Fetch(request), out);
         } else if self.reported != report && !state.is_being_replaced() {
@@ -225,7 +234,8 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 /// unchecked omits the id too, because the leader would not answer it otherwise.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced() && !state.awaits_log_check();
-    let (end, compared) = (state.log.end(), state.copying.own().compared);
+    let end = state.log.end();
+    let compared = state.copying.own().compared;
     FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },
         epoch: state.epoch(),

@@ -71,7 +71,8 @@ impl Unattached {
             return false;
         }
         state.election.begin_leaderless(now);
-        let (delay, is_new) = (state.election_delay(), self.campaign_at.is_none());
+        let delay = state.election_delay();
+        let is_new = self.campaign_at.is_none();
         let campaign_at = *self.campaign_at.get_or_insert_with(|| now.after(delay));
         if campaign_at > now && is_new {
             call_first_to_lead(state, out);

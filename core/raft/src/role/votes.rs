@@ -58,7 +58,8 @@ impl Votes {
 
     pub(crate) fn outcome(&self, now: Instant, state: &State) -> Outcome {
         let configuration = state.configuration();
-        let (voters, majority) = (configuration.voters.len(), configuration.majority());
+        let voters = configuration.voters.len();
+        let majority = configuration.majority();
         let is_voter = |key: &&ReplicaKey| configuration.voter(**key).is_some();
         let granted = self.granted.keys().filter(is_voter).count();
         if granted >= majority && self.has_clean_majority(state) {

@@ -151,7 +151,9 @@ impl State {
     /// Builds a vote request, or a pre-vote request if `pre` is set. `transfer` is the leader that named this replica
     /// as its successor, if any.
     pub(crate) fn vote_request(&self, pre: bool, transfer: Option<ReplicaKey>) -> VoteRequest {
-        let (epoch, position, configuration) = (self.epoch(), self.log.vote_position(), self.configuration().clone());
+        let epoch = self.epoch();
+        let position = self.log.vote_position();
+        let configuration = self.configuration().clone();
         VoteRequest { epoch, pre, transfer, position, configuration }
     }
 

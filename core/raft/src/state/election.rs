@@ -48,12 +48,15 @@ impl ElectionState {
     }
 
     pub(crate) const fn enter(&mut self, epoch: LeaderEpoch, voted_for: Option<ReplicaKey>) {
-        (self.epoch, self.voted_for) = (epoch, voted_for);
+        self.epoch = epoch;
+        self.voted_for = voted_for;
     }
 
     /// Records that the current epoch has a known leader.
     pub(crate) const fn leader_found(&mut self) {
-        (self.led, self.leaderless_since, self.unanswered) = (self.epoch, None, 0);
+        self.led = self.epoch;
+        self.leaderless_since = None;
+        self.unanswered = 0;
     }
 
     /// Whether the partition has never had a leader, as far as this replica knows.

@@ -53,7 +53,8 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn restored(found: &Restored) -> Self {
-        let (start, end) = (found.log_start, found.log_end);
+        let start = found.log_start;
+        let end = found.log_end;
         Self {
             start,
             durable_start: start,
@@ -360,7 +361,10 @@ impl Log {
     /// Empties the log so that it restarts at `start`. The reset stays pending until the host has done the same on
     /// disk. `below` is the epoch of the last deleted record.
     pub(crate) fn reset(&mut self, start: Offset, below: Option<EpochStart>) {
-        (self.start, self.durable_start, self.end, self.flushed) = (start, start, start, start);
+        self.start = start;
+        self.durable_start = start;
+        self.end = start;
+        self.flushed = start;
         self.high_watermark = start;
         self.epochs.reset(below);
         self.pending = Some(Pending::Reset { below });
@@ -386,7 +390,8 @@ impl Log {
                 if let Some(last) = self.extend(end, &epoch_markers).last() {
                     self.epochs.mark_durable(last.epoch);
                 }
-                (self.flushed, self.high_watermark) = (end, end);
+                self.flushed = end;
+                self.high_watermark = end;
                 // An offset from before the skip would lower the tiered offset below the local start.
                 self.learned = None;
             }

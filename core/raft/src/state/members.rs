@@ -52,7 +52,8 @@ impl Members {
     pub(crate) fn take_over(&mut self, epoch: LeaderEpoch) -> Configuration {
         let mut next = self.current.clone();
         next.id.epoch = epoch;
-        (self.pending, self.is_log_checked) = (Some(next.id), true);
+        self.pending = Some(next.id);
+        self.is_log_checked = true;
         next
     }
 

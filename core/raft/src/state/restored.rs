@@ -72,7 +72,9 @@ impl Restored {
 impl State {
     /// Takes over from `earlier`, the state of this process before its log was recovered again.
     pub(crate) fn succeed(&mut self, earlier: &Self, has_lost: bool) {
-        (self.sessions, self.counters, self.streams) = (earlier.sessions.clone(), earlier.counters, earlier.streams);
+        self.sessions = earlier.sessions.clone();
+        self.counters = earlier.counters;
+        self.streams = earlier.streams;
         self.conditions.clone_from(&earlier.conditions);
         let known = self.epoch().max(earlier.epoch());
         let next = known.saturating_add(1);

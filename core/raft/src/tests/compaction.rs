@@ -17,7 +17,8 @@ pub(super) fn instance(id: i32) -> ReplicaInstance {
 
 /// Delivers `event`, completes all disk work at once, and returns the messages that the replica sends.
 pub(super) fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
-    let (mut effects, mut sent) = (Vec::new(), Vec::new());
+    let mut effects = Vec::new();
+    let mut sent = Vec::new();
     raft.step(NOW, event, &mut effects);
     assert_eq!(raft.violation(), None);
     for effect in effects {

@@ -64,7 +64,8 @@ impl Trio {
         let trip = Duration::from_millis(self.round_trip);
         let speed = |flush| BrokerSpeed { distance: trip, round_trip: trip, flush: Duration::from_millis(flush) };
         let speeds = (0..).map(BrokerId).zip(self.flush.map(speed)).collect();
-        let (drained, is_drained_slow) = (drained.map(BrokerId), drained.is_some());
+        let drained = drained.map(BrokerId);
+        let is_drained_slow = drained.is_some();
         let conditions = Arc::new(Conditions { speeds, drained, is_drained_slow, ..Conditions::default() });
         let now = NOW.after(Duration::from_millis(self.now));
         self.rafts.iter_mut().for_each(|raft| raft.set_conditions(now, Arc::clone(&conditions)));

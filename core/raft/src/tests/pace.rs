@@ -52,7 +52,8 @@ impl Load {
     }
 
     fn step(&mut self, id: i32, event: Event) {
-        let (mut effects, now) = (Vec::new(), NOW.after(Duration::from_millis(self.now)));
+        let mut effects = Vec::new();
+        let now = NOW.after(Duration::from_millis(self.now));
         self.rafts[id.unsigned_abs() as usize - 1].step(now, event, &mut effects);
         for effect in effects {
             match effect {

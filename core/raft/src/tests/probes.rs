@@ -56,7 +56,8 @@ fn requests_during_a_probe_share_the_next_one() {
 #[test]
 fn a_voter_counts_only_after_its_recovery() {
     let (mut leader, mut follower) = elected();
-    let (restarted, (_, fetch)) = (ReplicaInstance { incarnation: 2, ..instance(2) }, follower.fetch().unwrap());
+    let restarted = ReplicaInstance { incarnation: 2, ..instance(2) };
+    let (_, fetch) = follower.fetch().unwrap();
     deliver(&mut leader, restarted, vec![Message::Fetch(FetchRequest { recovering: true, ..fetch })]);
     let answer = deliver(&mut follower, instance(1), step(&mut leader, Event::Probe));
     deliver(&mut leader, restarted, answer);
@@ -68,7 +69,8 @@ fn a_voter_counts_only_after_its_recovery() {
 #[test]
 fn a_lost_probe_is_sent_again_and_other_epochs_confirm_nothing() {
     let (mut leader, mut follower) = elected();
-    let (epoch, probe) = (leader.epoch(), step(&mut leader, Event::Probe));
+    let epoch = leader.epoch();
+    let probe = step(&mut leader, Event::Probe);
     assert_eq!(leader.deadline(), NOW.after(Settings::default().answer_timeout() / 4));
     assert_eq!(fire(&mut leader), probe);
     let answer = |epoch| vec![Message::Probe(Probe { epoch, number: 1, is_answer: true })];

@@ -7,9 +7,11 @@ use crate::{Compacted, Configuration, Effect, Event, Raft, Restored, RoleKind, S
 
 /// Fires the replica's timers for a minute, and returns the times at which it sends, in milliseconds.
 fn sendings(raft: &mut Raft) -> Vec<u128> {
-    let (mut times, end) = (Vec::new(), NOW.after(std::time::Duration::from_secs(60)));
+    let mut times = Vec::new();
+    let end = NOW.after(std::time::Duration::from_secs(60));
     while raft.deadline() < end {
-        let (now, mut effects): (Instant, _) = (raft.deadline(), Vec::new());
+        let now: Instant = raft.deadline();
+        let mut effects = Vec::new();
         raft.step(now, Event::Timer, &mut effects);
         times.extend(effects.iter().any(|one| matches!(one, Effect::Send { .. })).then(|| now.since(NOW).as_millis()));
     }
@@ -34,7 +36,8 @@ fn leaderless() -> Raft {
 
 #[test]
 fn a_held_election_begins_when_it_is_let_go() {
-    let (mut raft, mut effects) = (leaderless(), Vec::new());
+    let mut raft = leaderless();
+    let mut effects = Vec::new();
     raft.step(raft.deadline(), Event::Timer, &mut effects);
     let due = raft.deadline();
     for holds in [true, false] {

@@ -182,7 +182,8 @@ fn a_fetch_is_repeated_if_its_response_meets_the_write_of_a_configuration() {
     link.wait(100);
     let mut configuration = link.rafts[LEADER].configuration().clone();
     configuration.id.version += 1;
-    let (epoch, configuration) = (configuration.id.epoch, Some(configuration));
+    let epoch = configuration.id.epoch;
+    let configuration = Some(configuration);
     let vote = Err(Denial::Epoch);
     let late = VoteResponse { epoch, asked: epoch, pre: true, vote, recovering: false, leader: None, configuration };
     let late = Envelope { from: instance(1), to: instance(2).key, message: Message::VoteResponse(late) };

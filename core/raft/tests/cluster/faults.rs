@@ -73,7 +73,8 @@ impl World {
         }
         let power = self.rng.per_mille(self.plan.power);
         let writes_kept = self.rng.index(self.hosts[at].writes.len() + 1);
-        let (flushed, end) = (self.hosts[at].disk.flushed, self.hosts[at].log.end());
+        let flushed = self.hosts[at].disk.flushed;
+        let end = self.hosts[at].log.end();
         let page_cache = self.plan.settings.flush == millrace_raft::FlushMode::PageCache;
         let loses = power && (!page_cache || self.may_lose(at));
         let kept = if loses { self.rng.between(flushed as u64, end as u64) as Offset } else { end };
@@ -104,7 +105,8 @@ impl World {
     fn black_out(&mut self, at: usize) {
         let chosen = self.lossy.unwrap_or(at);
         for at in 0..self.hosts.len() {
-            let (flushed, end) = (self.hosts[at].disk.flushed, self.hosts[at].log.end());
+            let flushed = self.hosts[at].disk.flushed;
+            let end = self.hosts[at].log.end();
             let loses = at == chosen && self.may_lose(at) && self.hosts[at].raft.is_some();
             let kept = if loses { self.rng.between(flushed as u64, end as u64) as Offset } else { end };
             if kept < end {
@@ -183,8 +185,10 @@ impl World {
         self.lossy = Some(at);
         let host = &mut self.hosts[at];
         host.key = key(at, 100 + at as u128);
-        (host.log, host.disk, host.store, host.unclean) =
-            (Records::default(), Disk::default(), Store::default(), false);
+        host.log = Records::default();
+        host.disk = Disk::default();
+        host.store = Store::default();
+        host.unclean = false;
         self.reset_connections(at);
         let back = self.now + self.rng.between(1_000, 200_000);
         self.at(back, Planned::Restart { at });

@@ -92,7 +92,10 @@ impl World {
         }
         host.incarnation += 1;
         host.incarnations.clear();
-        (host.stalled, host.paused_until, host.timer, host.flush) = (false, 0, u64::MAX, None);
+        host.stalled = false;
+        host.paused_until = 0;
+        host.timer = u64::MAX;
+        host.flush = None;
         host.refetch_after_write = false;
         host.truncations += 1;
         host.disk.flushed = 0;
@@ -207,7 +210,8 @@ impl World {
             }
             Effect::Skip { .. } => unreachable!("these logs have one tier"),
             Effect::RaiseLogStart { start } => {
-                let (when, incarnation) = (self.next_write(at), self.hosts[at].incarnation);
+                let when = self.next_write(at);
+                let incarnation = self.hosts[at].incarnation;
                 self.at(when, Planned::StartDurable { at, incarnation, start });
             }
             Effect::Recovered => {
@@ -260,9 +264,11 @@ impl World {
         let delay = self.rng.between(self.plan.flush.0, self.plan.flush.1);
         let host = &mut self.hosts[at];
         // Cancel the flush in progress, since its offset must not be reported after the truncation.
-        (host.flush, host.truncations) = (None, host.truncations + 1);
+        host.flush = None;
+        host.truncations = host.truncations + 1;
         host.disk.flushed = host.disk.flushed.min(to);
-        let (incarnation, truncations) = (host.incarnation, host.truncations);
+        let incarnation = host.incarnation;
+        let truncations = host.truncations;
         self.at(self.now + delay, Planned::TruncationDone { at, incarnation, to, truncations });
     }
 
@@ -312,7 +318,8 @@ impl World {
         let host = &mut self.hosts[at];
         let upto = host.log.end();
         host.flush = Some(upto);
-        let (incarnation, truncations) = (host.incarnation, host.truncations);
+        let incarnation = host.incarnation;
+        let truncations = host.truncations;
         self.at(self.now + delay, Planned::FlushDone { at, incarnation, upto, truncations });
     }
 
@@ -337,7 +344,8 @@ impl World {
         let host = &mut self.hosts[at];
         if deadline < host.timer || (host.timer <= self.now && deadline != u64::MAX) {
             host.timer = deadline.max(self.now + 100);
-            let (when, incarnation) = (host.timer, host.incarnation);
+            let when = host.timer;
+            let incarnation = host.incarnation;
             self.at(when, Planned::Timer { at, incarnation });
         }
     }

@@ -41,7 +41,8 @@ impl World {
 
     /// Delivers a message, unless its link is blocked.
     pub(crate) fn deliver(&mut self, mut envelope: Envelope, payload: &[LogRecord]) {
-        let (from, to) = (self.index(envelope.from.key), self.index(envelope.to));
+        let from = self.index(envelope.from.key);
+        let to = self.index(envelope.to);
         if self.blocked.contains(&(from, to)) || self.hosts[to].raft.is_none() {
             return;
         }
@@ -136,7 +137,8 @@ impl World {
         for at in 0..self.hosts.len() {
             if at != gone && self.contacts[at][gone].up.is_some() {
                 self.contacts[at][gone].up = None;
-                let (broker, last_frame) = (self.hosts[gone].key.broker, Instant::from_micros(self.now));
+                let broker = self.hosts[gone].key.broker;
+                let last_frame = Instant::from_micros(self.now);
                 self.step(at, Event::SessionDown { broker, last_frame });
             }
             self.contacts[gone][at].up = None;

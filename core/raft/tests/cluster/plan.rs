@@ -105,45 +105,72 @@ impl Plan {
                 plan.voters = rng.pick(&[3, 3, 4, 5]);
                 plan.witness = plan.voters == 4;
                 plan.settings.flush = rng.pick(&[FlushMode::Durable, FlushMode::Durable, FlushMode::PageCache]);
-                (plan.transfers, plan.retention, plan.stalls, plan.refusals) = (60, 60, 30, 20);
+                plan.transfers = 60;
+                plan.retention = 60;
+                plan.stalls = 30;
+                plan.refusals = 20;
             }
             Profile::Storm => {
-                (plan.blocks, plan.crashes, plan.power, plan.loss) = (800, 60, 500, rng.between(0, 200));
+                plan.blocks = 800;
+                plan.crashes = 60;
+                plan.power = 500;
+                plan.loss = rng.between(0, 200);
                 plan.fault_every = 60_000;
                 plan.produce_every = 40_000;
             }
             Profile::Crashes => {
-                (plan.blocks, plan.crashes, plan.power) = (300, 600, 800);
+                plan.blocks = 300;
+                plan.crashes = 600;
+                plan.power = 800;
                 plan.fault_every = 60_000;
                 plan.write = (100, rng.pick(&[2_000, 30_000]));
                 plan.flush = (100, rng.pick(&[2_000, 60_000]));
             }
             Profile::PageCache => {
                 plan.settings.flush = FlushMode::PageCache;
-                (plan.blocks, plan.crashes, plan.power) = (300, 500, 700);
+                plan.blocks = 300;
+                plan.crashes = 500;
+                plan.power = 700;
                 plan.fault_every = 60_000;
             }
             Profile::Witness => {
-                (plan.voters, plan.witness) = (3, true);
+                plan.voters = 3;
+                plan.witness = true;
                 plan.settings.min_in_sync = 1;
-                (plan.blocks, plan.crashes, plan.power) = (400, 400, 500);
+                plan.blocks = 400;
+                plan.crashes = 400;
+                plan.power = 500;
             }
             Profile::Members => {
-                (plan.spares, plan.corruption) = (2, 0);
-                (plan.changes, plan.blocks, plan.crashes) = (500, 300, 150);
+                plan.spares = 2;
+                plan.corruption = 0;
+                plan.changes = 500;
+                plan.blocks = 300;
+                plan.crashes = 150;
                 plan.fault_every = 30_000;
             }
             Profile::Retention => (plan.retention, plan.blocks, plan.crashes) = (400, 300, 200),
             Profile::Figure8 => {
-                (plan.blocks, plan.crashes, plan.power, plan.corruption) = (700, 500, 500, 0);
-                (plan.fault_every, plan.produce_every) = (40_000, rng.pick(&[30_000, 150_000]));
-                (plan.write, plan.flush) = ((100, rng.pick(&[3_000, 20_000])), (100, rng.pick(&[3_000, 40_000])));
+                plan.blocks = 700;
+                plan.crashes = 500;
+                plan.power = 500;
+                plan.corruption = 0;
+                plan.fault_every = 40_000;
+                plan.produce_every = rng.pick(&[30_000, 150_000]);
+                plan.write = (100, rng.pick(&[3_000, 20_000]));
+                plan.flush = (100, rng.pick(&[3_000, 40_000]));
                 plan.faults_until = 12_000_000;
             }
             Profile::Churn => {
-                (plan.voters, plan.spares, plan.corruption, plan.changes) = (5, 1, 0, 950);
-                (plan.blocks, plan.crashes, plan.loss) = (60, 60, 0);
-                (plan.fault_every, plan.flush) = (4_000, (100, 100_000));
+                plan.voters = 5;
+                plan.spares = 1;
+                plan.corruption = 0;
+                plan.changes = 950;
+                plan.blocks = 60;
+                plan.crashes = 60;
+                plan.loss = 0;
+                plan.fault_every = 4_000;
+                plan.flush = (100, 100_000);
                 plan.settings.ack_policy = AckPolicy::Quorum;
                 plan.settings.min_in_sync = 1;
                 plan.faults_until = 1_500_000;
@@ -160,20 +187,37 @@ impl Plan {
         match plan.profile {
             Profile::MembersPageCache => {
                 plan.settings.flush = FlushMode::PageCache;
-                (plan.spares, plan.changes, plan.blocks, plan.crashes) = (2, 300, 200, 250);
-                (plan.power, plan.blackouts, plan.transfers, plan.retention) = (700, 10, 60, 30);
+                plan.spares = 2;
+                plan.changes = 300;
+                plan.blocks = 200;
+                plan.crashes = 250;
+                plan.power = 700;
+                plan.blackouts = 10;
+                plan.transfers = 60;
+                plan.retention = 30;
                 plan.fault_every = 30_000;
             }
             Profile::MembersWitness => {
-                (plan.voters, plan.witness, plan.spares, plan.corruption) = (3, true, 2, 0);
+                plan.voters = 3;
+                plan.witness = true;
+                plan.spares = 2;
+                plan.corruption = 0;
                 plan.settings.min_in_sync = 1;
-                (plan.changes, plan.blocks, plan.crashes, plan.transfers) = (300, 300, 200, 40);
+                plan.changes = 300;
+                plan.blocks = 300;
+                plan.crashes = 200;
+                plan.transfers = 40;
                 plan.fault_every = 30_000;
             }
             Profile::Blackout => {
                 plan.settings.flush = FlushMode::PageCache;
-                (plan.blocks, plan.crashes, plan.power, plan.blackouts) = (100, 700, 900, 120);
-                (plan.fault_every, plan.produce_every, plan.loss) = (100_000, 10_000, 0);
+                plan.blocks = 100;
+                plan.crashes = 700;
+                plan.power = 900;
+                plan.blackouts = 120;
+                plan.fault_every = 100_000;
+                plan.produce_every = 10_000;
+                plan.loss = 0;
             }
             Profile::Wipe => (plan.spares, plan.wipes, plan.blocks, plan.crashes) = (0, 100, 400, 200),
             _ => {}
@@ -228,7 +272,12 @@ impl Plan {
     }
 
     fn calm(&mut self) {
-        (self.blocks, self.crashes, self.power, self.pauses, self.transfers, self.loss) = (0, 0, 0, 0, 0, 0);
+        self.blocks = 0;
+        self.crashes = 0;
+        self.power = 0;
+        self.pauses = 0;
+        self.transfers = 0;
+        self.loss = 0;
         self.faults_until = 1_000_000;
         self.delay.1 = 1_000;
         self.corruption = 0;
@@ -240,9 +289,15 @@ impl Plan {
         let session_timeout = Duration::from_millis(400);
         let settings = Settings { jitter: Duration::ZERO, session_timeout, ..Settings::default() };
         plan.is_ordered = false;
-        (plan.voters, plan.settings, plan.faults_until) = (voters, settings, u64::MAX);
-        (plan.delay, plan.write, plan.flush) = ((1_000, 1_000), (1_000, 1_000), (1_000, 1_000));
-        (plan.loss, plan.duplicates, plan.produce_every) = (0, 0, u64::MAX);
+        plan.voters = voters;
+        plan.settings = settings;
+        plan.faults_until = u64::MAX;
+        plan.delay = (1_000, 1_000);
+        plan.write = (1_000, 1_000);
+        plan.flush = (1_000, 1_000);
+        plan.loss = 0;
+        plan.duplicates = 0;
+        plan.produce_every = u64::MAX;
         plan
     }
 }

@@ -60,7 +60,8 @@ fn configuration(configuration: &Configuration) -> String {
 
 /// Formats a message as one line.
 pub(crate) fn message(envelope: &Envelope) -> String {
-    let (from, to) = (envelope.from.key, envelope.to);
+    let from = envelope.from.key;
+    let to = envelope.to;
     let text = match &envelope.message {
         Message::Vote(request) => {
             let kind = if request.pre { "pre-vote" } else { "vote" };
@@ -93,7 +94,8 @@ pub(crate) fn message(envelope: &Envelope) -> String {
 
 fn fetch(request: &FetchRequest) -> String {
     let recovering = if request.recovering { ", recovering" } else { "" };
-    let (position, acknowledged) = (request.position, request.acknowledged);
+    let position = request.position;
+    let acknowledged = request.acknowledged;
     format!("fetch epoch {} from {position} ack {acknowledged}{recovering}", request.epoch)
 }
 

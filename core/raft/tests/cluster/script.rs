@@ -118,7 +118,8 @@ impl Stage {
             "restore" => self.restore(broker(words[0])),
             "declare" => {
                 let host = &mut world.hosts[broker(words[0])];
-                (host.store.recovering, host.incarnation) = (true, 1 << millrace_types::START_BITS);
+                host.store.recovering = true;
+                host.incarnation = 1 << millrace_types::START_BITS;
             }
             "shed" => self.shed(broker(words[0])),
             "block" => world.blocked.extend(words.iter().flat_map(|word| links(word))),
@@ -141,7 +142,8 @@ impl Stage {
             "refetch" => world.refetch(),
             "messages" => world.traces_messages = words[0] == "on",
             "retain" => {
-                let (at, start) = (broker(words[0]), number(words[1]) as i64);
+                let at = broker(words[0]);
+                let start = number(words[1]) as i64;
                 world.raise_start(at, start);
                 world.step(at, Event::LogStart { start });
             }
@@ -204,8 +206,10 @@ impl Stage {
         self.crash(at, true, 0);
         let host = &mut self.world.hosts[at];
         host.key = key(at, 100 + at as u128);
-        (host.log, host.disk, host.store, host.unclean) =
-            (Records::default(), Disk::default(), Store::default(), false);
+        host.log = Records::default();
+        host.disk = Disk::default();
+        host.store = Store::default();
+        host.unclean = false;
     }
 
     /// Powers off host `at`, and rolls its disk back to the saved snapshot.
@@ -223,7 +227,8 @@ impl Stage {
         let host = &mut self.world.hosts[at];
         let Store { epoch, voted_for, configuration, .. } = host.store.clone();
         host.raft = None;
-        (host.log, host.disk) = (Records::default(), Disk::default());
+        host.log = Records::default();
+        host.disk = Disk::default();
         host.store = Store { epoch, voted_for, configuration: configuration.clone(), ..Store::default() };
         host.incarnations.clear();
         let me = ReplicaInstance { key: host.key, incarnation: host.incarnation };

@@ -23,7 +23,8 @@ pub(crate) fn run(seed: u64, profile: Option<Profile>, broken: Option<Mutation>)
 /// Runs `seed` with the mutation `broken`, and returns the trace of its events and messages.
 pub(crate) fn trace(seed: u64, profile: Profile, broken: Mutation) -> Vec<String> {
     let mut world = World::new(Plan::draw(seed, Some(profile)), Some(broken));
-    (world.keeps_trace, world.traces_messages) = (true, true);
+    world.keeps_trace = true;
+    world.traces_messages = true;
     with_broken(Some(broken), || {
         world.run();
         world.check_end();
@@ -34,7 +35,8 @@ pub(crate) fn trace(seed: u64, profile: Profile, broken: Mutation) -> Vec<String
 /// Reruns a seed with tracing enabled, and returns the last lines of the trace.
 fn report(seed: u64) -> String {
     let mut world = World::new(Plan::draw(seed, None), None);
-    (world.keeps_trace, world.traces_messages) = (true, true);
+    world.keeps_trace = true;
+    world.traces_messages = true;
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         world.run();
         world.check_end();
@@ -112,7 +114,8 @@ fn a_seed_runs_the_same_way_each_time() {
     for seed in 0..9 {
         let trace = || {
             let mut world = World::new(Plan::draw(seed, None), None);
-            (world.keeps_trace, world.traces_messages) = (true, true);
+            world.keeps_trace = true;
+            world.traces_messages = true;
             world.run();
             (world.trace, world.steps)
         };
@@ -130,7 +133,8 @@ fn seeds_reach_what_they_are_for() {
             break;
         }
         let mut world = World::new(Plan::draw(seed, None), None);
-        (world.keeps_trace, world.traces_messages) = (true, true);
+        world.keeps_trace = true;
+        world.traces_messages = true;
         world.run();
         let wanted = [
             "truncates its log",

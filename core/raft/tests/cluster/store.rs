@@ -97,12 +97,15 @@ impl Store {
             }
             Record::Truncated { to, epoch } => {
                 self.epochs.retain(|known, start| known <= epoch && *start <= *to);
-                (self.flushed, self.witness_end) = (self.flushed.min(*to), self.witness_end.min(*to));
+                self.flushed = self.flushed.min(*to);
+                self.witness_end = self.witness_end.min(*to);
                 self.undone = (!at_start).then_some(*to);
             }
             Record::Reset { start, below } => {
                 self.epochs = below.iter().map(|known| (known.epoch, known.start)).collect();
-                (self.flushed, self.witness_end, self.log_start) = (*start, *start, *start);
+                self.flushed = *start;
+                self.witness_end = *start;
+                self.log_start = *start;
                 self.undone = Some(*start);
             }
             Record::Configuration(configuration) => self.configuration = configuration.clone(),

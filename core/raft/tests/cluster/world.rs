@@ -110,7 +110,8 @@ pub(crate) struct World {
 impl World {
     /// A cluster whose processes have not started.
     pub(crate) fn new(plan: Plan, broken: Option<Mutation>) -> Self {
-        let (voters, count) = (plan.voters, plan.voters + plan.spares);
+        let voters = plan.voters;
+        let count = plan.voters + plan.spares;
         let witness = |at| plan.witness && at + 1 == voters;
         let mut hosts: Vec<Host> = (0..count).map(|at| Host::new(at, witness(at))).collect();
         let role = |host: &Host| if host.witness { VoterRole::Witness } else { VoterRole::Data };
@@ -256,7 +257,8 @@ impl World {
         self.at(self.now + pause, Planned::Produce);
         let leaders = self.leaders();
         if !leaders.is_empty() {
-            let (at, count) = (self.rng.pick(&leaders), self.rng.between(1, 3));
+            let at = self.rng.pick(&leaders);
+            let count = self.rng.between(1, 3);
             if self.hosts[at].paused_until <= self.now && !self.hosts[at].stalled {
                 self.produce(at, count);
             }

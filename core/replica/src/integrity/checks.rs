@@ -70,7 +70,8 @@ impl IntegrityTasks {
         self.abandoned.clear();
         for repair in std::mem::take(&mut self.repairs) {
             let CorruptRange { from, to, .. } = *repair.corrupt();
-            let (cause, counted_since) = (repair.cause(), Some(repair.since()));
+            let cause = repair.cause();
+            let counted_since = Some(repair.since());
             self.checks.push_back(Check { at: from, next: None, hidden: Some(from..to), cause, counted_since });
         }
         for check in &mut self.checks {
@@ -111,7 +112,8 @@ impl IntegrityTasks {
     }
 
     pub(super) fn begin_check(&mut self, job: IntegrityJob, checking: CheckPurpose, out: &mut Vec<ReplicaEffect>) {
-        (self.is_busy, self.checking) = (true, Some(checking));
+        self.is_busy = true;
+        self.checking = Some(checking);
         out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
     }
 
@@ -210,7 +212,8 @@ impl IntegrityTasks {
         let corrupt = repair.corrupt();
         match left_of(corrupt, log) {
             Some(rest) => {
-                let (hidden, cause) = (Some(corrupt.from..rest.end), repair.cause());
+                let hidden = Some(corrupt.from..rest.end);
+                let cause = repair.cause();
                 let counted_since = Some(repair.since());
                 self.checks.push_back(Check { at: rest.start, next: None, hidden, cause, counted_since });
             }

@@ -51,7 +51,8 @@ impl Search {
 
     /// Notes that the remote store lacks the batch, and all others below `upto`.
     pub(super) fn store_lacks(&mut self, upto: Offset) {
-        (self.is_lacked_by_store, self.upto) = (true, self.upto.min(upto));
+        self.is_lacked_by_store = true;
+        self.upto = self.upto.min(upto);
     }
 
     /// Whether `others` lack the batch, and so does the remote store if the topic has one.

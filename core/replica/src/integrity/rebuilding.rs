@@ -72,7 +72,8 @@ impl RebuildState {
         repair_source: RepairSource,
         state: &mut State,
     ) -> Option<Self> {
-        let (own, start) = (state.log.compacted(), state.log.stored().local_start());
+        let own = state.log.compacted();
+        let start = state.log.stored().local_start();
         let from = corrupt.start.max(start);
         let whole_below = if fits_alone(from, own, repair_source.compacted) {
             0

@@ -75,8 +75,12 @@ pub(super) struct Repair {
 impl Repair {
     pub(super) fn new(segment: SegmentRepair, cause: DetectedBy, since: Instant) -> Self {
         let at = segment.begins();
-        let (asked, received, again_at) = (None, None, Instant::ZERO);
-        let (rebuilding, rebuild_upto, asks_again) = (None, 0, false);
+        let asked = None;
+        let received = None;
+        let again_at = Instant::ZERO;
+        let rebuilding = None;
+        let rebuild_upto = 0;
+        let asks_again = false;
         Self {
             segment,
             cause,
@@ -182,7 +186,8 @@ impl Repair {
         self.refusals += 1;
         let all = self.refusals >= sources.max(1);
         if all {
-            (self.refusals, self.again_at) = (0, now.after(PAUSE));
+            self.refusals = 0;
+            self.again_at = now.after(PAUSE);
         }
         all
     }
@@ -200,7 +205,8 @@ impl Repair {
             // The replicas that have failed at this corrupt range may still have the next one.
             self.first_asked += std::mem::take(&mut self.refusals);
         }
-        (rebuilding.files, rebuilding.stage) = (Some(files), Stage::Borrow);
+        rebuilding.files = Some(files);
+        rebuilding.stage = Stage::Borrow;
         match step {
             RebuildStep::Borrow => {}
             RebuildStep::Continue => rebuilding.stage = Stage::Write(None),
@@ -232,7 +238,8 @@ impl Repair {
         state: &mut State,
         abandoned: &mut Vec<Rebuild>,
     ) -> bool {
-        let (offset, own) = (self.wanted().start, state.log.compacted());
+        let offset = self.wanted().start;
+        let own = state.log.compacted();
         let is_compacted = self.corrupt().from < own.compared.max(source.compacted.compared);
         let may_rebuild = self.rebuilding.is_some() || self.is_committed(state);
         match &mut self.rebuilding {
@@ -286,7 +293,8 @@ impl IntegrityTasks {
             self.repair_is_late(state.log.stored());
         }
         let Some(repair) = self.repairs.front_mut() else { return };
-        let (others, sources) = (others(&state.raft), source_count(state));
+        let others = others(&state.raft);
+        let sources = source_count(state);
         if gives_up {
             repair.give_up_if_due(now, &others, state);
         } else if repair.is_giving_up() && repair.is_borrowing() {
@@ -298,7 +306,8 @@ impl IntegrityTasks {
             None => repair.received.take().map(|records| IntegrityJob::fill(&repair.segment, repair.at, records)),
         };
         if let Some(job) = job {
-            (self.is_busy, repair.asked) = (true, None);
+            self.is_busy = true;
+            repair.asked = None;
             return out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, sources) {
@@ -397,7 +406,8 @@ impl IntegrityTasks {
             state.log.count_replacement();
         }
         let Some(repair) = self.repairs.front_mut() else { return Ok(()) };
-        let (partition, log) = (state.partition(), state.log.stored());
+        let partition = state.partition();
+        let log = state.log.stored();
         let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
         match step {
             IntegrityResult::Checked { .. }
@@ -464,7 +474,8 @@ fn source_count(state: &State) -> usize {
 
 /// The other replicas with a log, the leader first.
 fn others(raft: &Raft) -> Vec<ReplicaKey> {
-    let (me, leader) = (raft.me().key, raft.leader());
+    let me = raft.me().key;
+    let leader = raft.leader();
     let members = raft.configuration();
     let mut others: Vec<ReplicaKey> = members.members().filter(|key| *key != me && !members.is_witness(*key)).collect();
     others.sort_by_key(|key| Some(*key) != leader);

@@ -56,7 +56,8 @@ impl IntegrityTasks {
         state: &State,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        let (log, reads) = (&state.view.log, &mut self.repair_reads);
+        let log = &state.view.log;
+        let reads = &mut self.repair_reads;
         if state.log.is_truncating() || reads.reading.len() >= MAX_REPAIR_READS {
             return;
         }
@@ -90,7 +91,8 @@ impl IntegrityTasks {
         if token & WANTS_NEXT != 0 {
             return self.search_for_repair(envelope.from.key, response, upto, state, out);
         }
-        let (to, upto) = (envelope.from.key, upto.min(servable_end(&response, upto, state)));
+        let to = envelope.from.key;
+        let upto = upto.min(servable_end(&response, upto, state));
         // Compaction may drop deleted records without recording that, so a compacted log does not serve them.
         let first =
             if response.compacted.compared > 0 { state.view.log.local_start() } else { state.view.log.first_kept() };

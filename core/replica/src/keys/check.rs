@@ -45,7 +45,8 @@ pub(super) fn check(batch: &KeyedBatch, end: Offset, index: &Index, max_bytes: u
         }
         expect(Condition::Offset, record.conditions.offset, record.offset)?;
         if let Some(key) = record.key.filter(|_| max_bytes > 0) {
-            let (before, after) = (version(key), index.version_after(key, &record));
+            let before = version(key);
+            let after = index.version_after(key, &record);
             expect(Condition::KeyOffset, record.conditions.key_offset, before.offset)?;
             bytes = bytes - before.bytes + after.bytes;
             if bytes > max_bytes.max(index.bytes()) {

@@ -108,18 +108,22 @@ impl Keys {
 
     /// Follows the changes of the log other than appends. Returns a job if an index is to be freed.
     pub(crate) fn follow(&mut self, source: &Source<'_>, now: Instant) -> Option<StorageJob> {
-        let (config, start) = (source.config, source.log.log_start());
+        let config = source.config;
+        let start = source.log.log_start();
         let needs_other_index = config != self.config
             && (config.keeps_values != self.config.keeps_values || config.max_bytes == 0 || !self.is_kept());
         let is_stale = self.is_truncated(source.end) || start < self.start || self.may_miss_tombstones(source.removed);
-        (self.config, self.removed) = (config, source.removed);
+        self.config = config;
+        self.removed = source.removed;
         let begins_again = needs_other_index || is_stale || self.may_fit_again(source, now);
         let freeing = if begins_again { self.begin_again(None) } else { None };
         if start > self.start {
             // An index that is behind may not have met the tombstones yet. Any replica may be the next leader.
             let is_watched = source.is_writable && config.keeps_values && self.next >= start;
             self.index.forget_below(start, |key| self.unannounced.extend(is_watched.then_some(key)));
-            (self.start, self.next, self.has_deleted) = (start, self.next.max(start), true);
+            self.start = start;
+            self.next = self.next.max(start);
+            self.has_deleted = true;
             // The keys or the corruption may have gone with the records.
             self.problem = None;
         }
@@ -138,15 +142,18 @@ impl Keys {
             return None;
         }
         if self.index.bytes() > self.most_bytes() {
-            let (refusal, start) = (Refusal::TooManyKeys(self.config.max_bytes), self.start);
+            let refusal = Refusal::TooManyKeys(self.config.max_bytes);
+            let start = self.start;
             tracing::warn!(partition = %source.log.partition(), "{refusal}");
             self.overfull_at = (self.next, now);
             let freeing = self.begin_again(Some(refusal));
-            (self.start, self.next) = (start, start);
+            self.start = start;
+            self.next = start;
             return freeing;
         }
         if let Some(rest) = std::mem::take(&mut self.range).rest(self.next).filter(|_| self.start < self.next) {
-            (self.range, self.next) = (rest, self.start);
+            self.range = rest;
+            self.next = self.start;
             self.drop_load();
         }
         None
@@ -191,8 +198,11 @@ impl Keys {
 
     fn begin_again(&mut self, problem: Option<Refusal>) -> Option<StorageJob> {
         let index = std::mem::replace(&mut self.index, Index::new(self.config.keeps_values));
-        (self.start, self.next, self.problem) = (0, 0, problem);
-        (self.range, self.has_caught_up) = (KeyRange::default(), false);
+        self.start = 0;
+        self.next = 0;
+        self.problem = problem;
+        self.range = KeyRange::default();
+        self.has_caught_up = false;
         self.drop_load();
         (index.bytes() > 0).then(|| StorageJob::background("free keys", move || drop(index)))
     }

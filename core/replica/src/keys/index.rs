@@ -107,7 +107,8 @@ impl Index {
         let from = prefix.unwrap_or_default().max(&query.from[..]);
         let matches = |key: &[u8]| prefix.map_or(key == from, |prefix| key.starts_with(prefix));
         let mut page = Page { keys: self.last.len() as u64, bytes: self.bytes, ..Page::default() };
-        let (limit, mut bytes) = (Page::MAX_ENTRIES.min(query.limit as usize), 0);
+        let limit = Page::MAX_ENTRIES.min(query.limit as usize);
+        let mut bytes = 0;
         let later = self.last.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
         for (key, last) in later.take_while(|(key, _)| matches(key)) {
             page.has_more = page.entries.len() >= limit || bytes >= Page::MAX_BYTES;
@@ -115,7 +116,8 @@ impl Index {
                 break;
             }
             bytes += key.len() + last.value.len();
-            let (value, lease) = (Bytes::copy_from_slice(&last.value), self.leases.describe(key, now));
+            let value = Bytes::copy_from_slice(&last.value);
+            let lease = self.leases.describe(key, now);
             page.entries.push(Entry { key: Bytes::copy_from_slice(key), value, revision: last.offset, lease });
         }
         page

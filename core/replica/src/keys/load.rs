@@ -65,7 +65,8 @@ impl Loaded {
             if bytes >= STEP_BYTES {
                 break;
             }
-            let (header, batch) = (walked.header, &batches[walked.position..walked.end()]);
+            let header = walked.header;
+            let batch = &batches[walked.position..walked.end()];
             let end = header.last_offset() + 1;
             // A batch from before the topic's setting may be intact, and yet have no records that anybody can read.
             if !header.is_control()

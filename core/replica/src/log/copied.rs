@@ -74,9 +74,11 @@ impl LogWriter {
     /// log end will then hold new records, which are not committed yet. The leader would otherwise make followers drop
     /// such records after acknowledging them.
     pub(crate) fn limit_compaction_to_end(&mut self, out: &mut Vec<ReplicaEffect>) {
-        let (own, end) = (self.log.compaction_state(), self.log.log_end());
+        let own = self.log.compaction_state();
+        let end = self.log.log_end();
         if own.compared.max(own.purged) > end {
-            let (compared, purged) = (own.compared.min(end), own.purged.min(end));
+            let compared = own.compared.min(end);
+            let purged = own.purged.min(end);
             let next = CompactionState { compared, purged, copied: None, ..own };
             self.write_compaction_state(next, out);
         }

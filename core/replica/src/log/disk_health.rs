@@ -86,7 +86,8 @@ impl PendingIo {
 impl DiskHealth {
     /// An append has succeeded.
     pub(super) const fn appended(&mut self) {
-        (self.lacks_segment, self.shortages) = (false, 0);
+        self.lacks_segment = false;
+        self.shortages = 0;
         self.pause = Duration::ZERO;
         if let Some(no_space) = &mut self.no_space {
             no_space.took = true;
@@ -98,7 +99,8 @@ impl DiskHealth {
     fn refused(&mut self, now: Instant) -> bool {
         let is_first = self.no_space.is_none();
         let no_space = self.no_space.get_or_insert(NoSpace { since: now, last: now, took: false, lasts: false });
-        (no_space.last, no_space.took) = (now, false);
+        no_space.last = now;
+        no_space.took = false;
         no_space.lasts |= no_space.since.after(DISK_FULL_THRESHOLD) <= now;
         is_first
     }
@@ -171,13 +173,15 @@ impl LogWriter {
     /// Updates whether the disk counts as hung or full. A slow flush counts as a hang only if acknowledgements wait for
     /// flushes. On topics that acknowledge from the page cache, long flushes are normal.
     pub(crate) fn watch_disk(&mut self, now: Now) {
-        let (now, partition) = (now.instant, self.log.partition());
+        let now = now.instant;
+        let partition = self.log.partition();
         let flush = self.flushing.running().filter(|_| self.log.config().flush_messages <= 1);
         self.health.flush.note(now, flush);
         self.health.write.note(now, self.writes.oldest());
         let hangs = self.health.is_overdue(now);
         if std::mem::replace(&mut self.health.hangs, hangs) != hangs {
-            let (flush_pending, write_pending) = (self.health.flush.0.is_some(), self.health.write.0.is_some());
+            let flush_pending = self.health.flush.0.is_some();
+            let write_pending = self.health.write.0.is_some();
             let change = if hangs { "disk I/O is overdue" } else { "disk I/O is no longer overdue" };
             tracing::debug!(%partition, flush_pending, write_pending, "{change}");
         }

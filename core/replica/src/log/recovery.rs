@@ -67,7 +67,8 @@ impl LogWriter {
         let partition = self.log.partition();
         self.retention.start(now, partition);
         if let Some(tail) = &recovery.truncated {
-            let (to, bytes) = (tail.to, tail.bytes);
+            let to = tail.to;
+            let bytes = tail.bytes;
             tracing::warn!(%partition, to, bytes, reason = tail.reason, "a torn tail was truncated");
         }
         if recovery.suffix_lost {
@@ -219,12 +220,14 @@ impl LogWriter {
     ///
     /// The records may have been lost before the latest restart; only a log line is written then.
     pub(crate) fn recovered(&mut self, out: &mut Vec<ReplicaEffect>) {
-        let (partition, end) = (self.log.partition(), self.log.log_end());
+        let partition = self.log.partition();
+        let end = self.log.log_end();
         let Some(Lost { range, epoch, kept, aside }) = self.findings.lost.take().map(|lost| *lost) else {
             tracing::info!(%partition, end, "lost records have been fetched again");
             return;
         };
-        let (from, to) = (range.start, range.end);
+        let from = range.start;
+        let to = range.end;
         let same = self.same_upto(epoch);
         if same < to {
             let from = same.max(from);

@@ -95,7 +95,8 @@ impl LogWriter {
     #[mutation(WaitOnFullDisk)]
     pub(crate) fn hurry(&mut self, now: Now) {
         if self.log.may_make_room() {
-            let (soon, retention) = (now.instant.after(FULL_DISK_CHECK), &mut self.retention);
+            let soon = now.instant.after(FULL_DISK_CHECK);
+            let retention = &mut self.retention;
             retention.next_retention = retention.next_retention.min(soon);
             retention.next_check = retention.next_check.min(soon);
             self.check_compaction_by(soon);
@@ -112,7 +113,8 @@ impl LogWriter {
         deletable: Option<Offset>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Offset> {
-        let (retention, sealed_end) = (&mut self.retention, self.log.sealed_end());
+        let retention = &mut self.retention;
+        let sealed_end = self.log.sealed_end();
         if retention.next_check > now.instant {
             return None;
         }
@@ -139,7 +141,8 @@ impl LogWriter {
         }
         if allowed < wanted {
             let soon = now.instant.after(MIN_CHECK);
-            (self.retention.next_retention, self.retention.next_check) = (soon, soon);
+            self.retention.next_retention = soon;
+            self.retention.next_check = soon;
         }
     }
 

@@ -86,7 +86,8 @@ impl LogWriter {
 
     /// Plans the truncation or reset that `record` describes. Returns the WAL records that must be durable first.
     pub(super) fn plan_truncation(&mut self, record: &Record) -> Result<Vec<wal::Record>, LogFailed> {
-        let (partition, end) = (self.log.partition(), self.log.log_end());
+        let partition = self.log.partition();
+        let end = self.log.log_end();
         let planned = match record {
             Record::Truncated { to, epoch } => {
                 tracing::info!(%partition, to, epoch, end, "the log differs from the leader's and is truncated");
@@ -133,8 +134,8 @@ impl LogWriter {
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Duration> {
         let Step::Storing(tail, epoch_markers) = std::mem::take(&mut self.truncating.step) else { return None };
-        let (partition, epochs) =
-            (self.log.partition(), epoch_markers.iter().map(|one| (one.epoch, one.start)).collect());
+        let partition = self.log.partition();
+        let epochs = epoch_markers.iter().map(|one| (one.epoch, one.start)).collect();
         match stored.and_then(|()| self.log.skip_to(tail, epochs)) {
             Ok(mut truncation) => {
                 tracing::debug!(%partition, offset = tail.offset, "the replica begins at the tail; the store has the earlier records");

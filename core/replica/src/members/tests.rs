@@ -33,7 +33,8 @@ fn walk_with(
 ) -> Vec<(Change, usize)> {
     let mut subject = Members::default();
     subject.set_target(TargetVoters { voters: to, kept_copies: 2, ..TargetVoters::default() });
-    let (mut members, mut steps) = (Configuration::first(from), Vec::new());
+    let mut members = Configuration::first(from);
+    let mut steps = Vec::new();
     let mut me = members.data_voters().find(|key| key.broker == BrokerId(leader)).expect("a voter");
     let is_reachable = |key: ReplicaKey| !unreachable.contains(&key.broker.0);
     loop {
@@ -142,7 +143,8 @@ fn the_data_voters_never_fall_below_the_minimum_of_copies() {
     let exchange = |minimum, old: &[(i32, u128)], new: &[(i32, u128)], witness| {
         shown(&walk_with(minimum, voters(old, witness), voters(new, witness), 1, &[]))
     };
-    let (old, new) = ([(1, 1), (2, 1), (3, 1)], [(1, 1), (2, 9), (3, 1)]);
+    let old = [(1, 1), (2, 1), (3, 1)];
+    let new = [(1, 1), (2, 9), (3, 1)];
     assert_eq!(exchange(2, &old, &new, None), "+l2 -2 +2");
     assert_eq!(exchange(3, &old, &new, None), "+l2 +2 -2");
     assert_eq!(exchange(2, &old[..2], &new[..2], Some((3, 1))), "+l2 +2 -2");
@@ -171,7 +173,8 @@ fn a_learner_outside_the_target_goes_first() {
     let mut subject = Members::default();
     let mut members = Configuration::first(on(&[1]));
     let step = |subject: &Members, members: &Configuration| {
-        let (is_reachable, has_caught_up) = (&|_| true, &|_| false);
+        let is_reachable = &|_| true;
+        let has_caught_up = &|_| false;
         subject.step(&MemberView {
             members,
             me: key(1, 1),

@@ -96,7 +96,8 @@ impl Replica {
     }
 
     pub(super) fn corrupt_range_done(&mut self, now: Now, done: CorruptRangeDone, out: &mut Vec<ReplicaEffect>) {
-        let (repairs, before) = (self.repairs_corrupt_range(), self.state.log.stored().corrupt_range());
+        let repairs = self.repairs_corrupt_range();
+        let before = self.state.log.stored().corrupt_range();
         let step = self.state.log.corrupt_range_done(repairs.then_some(done), now);
         let Some((corrupt_range, step)) = self.corrupt_range.as_mut().zip(step) else { return };
         corrupt_range.resume(now.instant, self.state.log.stored().corrupt_range() == before);
@@ -120,7 +121,8 @@ impl Replica {
             }
             Ok(CorruptRangeStep::Reopened(recovery)) => self.reopened(now, *recovery, out),
             Ok(CorruptRangeStep::SetAside(records)) => {
-                let (corruption, epoch) = (corrupt_range.corruption.clone(), self.state.raft.epoch());
+                let corruption = corrupt_range.corruption.clone();
+                let epoch = self.state.raft.epoch();
                 self.corrupt_range = None;
                 self.state.log.plan_truncation_to_corruption(&corruption, epoch, records, out);
             }
@@ -146,7 +148,8 @@ impl Replica {
     /// Begins the consensus anew with the log that a recovery has found, and starts if that has no corrupt range.
     fn reopened(&mut self, now: Now, recovery: Recovery, out: &mut Vec<ReplicaEffect>) {
         let Some(mut corrupt_range) = self.corrupt_range.take() else { return };
-        let (partition, log) = (self.state.partition(), self.state.log.stored());
+        let partition = self.state.partition();
+        let log = self.state.log.stored();
         let restored = corrupt_range.hard_state.restored(log, &recovery, corrupt_range.first.clone());
         let lacks_epochs = corrupt_range.hard_state.epochs != log.epoch_cache().entries();
         self.renew_consensus(restored, false);

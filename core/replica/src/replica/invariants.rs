@@ -109,9 +109,12 @@ impl State {
     }
 
     fn check(&self, before: &StateBefore) {
-        let (raft, log) = (&self.raft, self.log.stored());
-        let (start, end) = (log.log_start(), log.log_end());
-        let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
+        let raft = &self.raft;
+        let log = self.log.stored();
+        let start = log.log_start();
+        let end = log.log_end();
+        let high_watermark = self.high_watermark();
+        let flushed = log.flushed_offset();
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.log.is_truncating || self.log.is_truncating();
         // The high watermark may fall only if committed records are truncated. That can happen in three cases:

@@ -91,7 +91,8 @@ impl Replica {
 
     /// Starts as a new replica would, but keeps what the host has said since the first start.
     fn begin_anew(&mut self, now: Now, recovery: Recovery, mut hard_state: HardState, out: &mut Vec<ReplicaEffect>) {
-        let (partition, log) = (self.state.partition(), self.state.log.stored());
+        let partition = self.state.partition();
+        let log = self.state.log.stored();
         // The write-ahead log may have had no space for the flag, and the first recovery has removed its evidence.
         let was_recovering = match &self.corrupt_range {
             Some(earlier) => earlier.hard_state.recovering,
@@ -107,7 +108,9 @@ impl Replica {
         self.integrity.reopened(log);
         self.renew_consensus(restored, may_have_lost(&recovery));
         self.requests.refuse_all(ErrorCode::NotLeaderOrFollower, out);
-        (self.requests, self.fetching, self.tiering) = (Requests::default(), FetchState::default(), None);
+        self.requests = Requests::default();
+        self.fetching = FetchState::default();
+        self.tiering = None;
         self.state.adoption = Adoption::new(self.replication.origin);
         self.state.view.set_tier_status(None);
         self.state.view.set_in_sync([].into());

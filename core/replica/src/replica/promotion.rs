@@ -28,7 +28,8 @@ impl Replica {
     pub(super) fn follow_adoption(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let origin = self.replication.origin;
         // A store can have a filler anywhere (rule C10).
-        let (log, cut) = (self.state.log.stored(), self.state.raft.configuration().cut);
+        let log = self.state.log.stored();
+        let cut = self.state.raft.configuration().cut;
         if log.config().conditional.is_some() || origin != Origin::Own {
             log.set_copied_end(cut.filter(|_| log.config().conditional.is_none()).unwrap_or(Offset::MAX));
         }

@@ -24,7 +24,8 @@ fn counts_at_once(_records: &[Record]) -> bool {
 impl Replica {
     /// Delivers an event to the consensus, and carries out its effects in their order.
     pub(super) fn deliver(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
-        let (mut events, mut effects) = (VecDeque::new(), Vec::new());
+        let mut events = VecDeque::new();
+        let mut effects = Vec::new();
         self.state.raft.step(now.instant, event, &mut effects);
         while !(effects.is_empty() && events.is_empty()) {
             for effect in effects.drain(..) {
@@ -202,7 +203,8 @@ impl Replica {
         if self.state.is_elected() && self.state.lifecycle.is_running() {
             self.state.log.limit_compaction_to_end(out);
         }
-        let (compacted, is_corrupt) = (self.state.log.compacted(), self.integrity.is_corrupt());
+        let compacted = self.state.log.compacted();
+        let is_corrupt = self.integrity.is_corrupt();
         self.state.view.set_compaction(self.state.log.stored().config().compaction.is_some(), compacted.removals);
         if compacted != self.state.raft.compacted() {
             self.deliver_session(now, Event::Compacted(compacted), out);

@@ -50,7 +50,8 @@ impl Replica {
     pub(super) fn start_read_only(&mut self, corruption: &Corruption) {
         self.state.lifecycle.fail();
         self.state.log.serve_intact_part(corruption);
-        let (view, raft) = (&self.state.view, &self.state.raft);
+        let view = &self.state.view;
+        let raft = &self.state.raft;
         view.set_reports_latest(true);
         let leader = Some(raft.me().key.broker);
         view.set_leadership(Leadership { epoch: raft.epoch().max(1), leader, is_own: true });

@@ -95,7 +95,8 @@ impl Requests {
 
     /// Lets the keys follow the log and the topic's settings.
     pub(crate) fn follow_log(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
-        let (log, compacted) = (state.log.stored(), state.log.compacted());
+        let log = state.log.stored();
+        let compacted = state.log.compacted();
         let config = log.config().conditional.unwrap_or(ConditionalConfig { max_bytes: 0, keeps_values: false });
         let Conditional { keys, .. } = &mut **self.conditional.get_or_insert_with(|| {
             let (held, contenders, removals) = Default::default();
@@ -170,7 +171,8 @@ impl Requests {
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
         let ProduceRequest { from, mut entry, acks, deadline } = request;
-        let (log, has_conditions) = (state.log.stored(), entry.keyed().is_some_and(KeyedBatch::has_conditions));
+        let log = state.log.stored();
+        let has_conditions = entry.keyed().is_some_and(KeyedBatch::has_conditions);
         let (acks, deadline) = if has_conditions { committed(acks, deadline, now) } else { (acks, deadline) };
         let conditional = self.enabled(state);
         if (has_conditions && conditional.is_none()) || lost_offsets(state).is_some() {
@@ -303,7 +305,8 @@ impl Requests {
 /// follows the skip.
 #[mutation(RepeatLostOffsets => None)]
 fn lost_offsets(state: &State) -> Option<Offset> {
-    let (log, epoch) = (state.log.stored(), state.raft.epoch());
+    let log = state.log.stored();
+    let epoch = state.raft.epoch();
     if !log.config().is_store() || !state.is_ready_to_lead() || !state.takes_writes() {
         return None;
     }
@@ -357,8 +360,8 @@ fn awaited_key(batch: &KeyedBatch, refusal: Refusal) -> Option<Box<[u8]>> {
 }
 
 fn tombstone(key: &[u8], log: &Log, now: Now) -> Option<ValidBatches> {
-    let (mut builder, headers) =
-        (BatchBuilder::new(now.wall, Codec::None), std::iter::once((EXPIRED.as_bytes(), None)));
+    let mut builder = BatchBuilder::new(now.wall, Codec::None);
+    let headers = std::iter::once((EXPIRED.as_bytes(), None));
     builder.append(now.wall, &RecordFields { key: Some(key), value: None, headers });
     let batch = builder.build().ok()?;
     let limits =

@@ -29,14 +29,16 @@ impl Requests {
             }
         };
         let next = Next::after_appends(appended.as_ref().err(), state);
-        let (log_start, end) = (state.log.stored().log_start(), state.log.stored().log_end());
+        let log_start = state.log.stored().log_start();
+        let end = state.log.stored().log_end();
         state.adoption.note_start(copy.source_start.min(end));
         match appended {
             Err(error) => answer(out, from, PartitionAnswer::Refused { error, log_start }),
             // The next copy fills more of the gap.
             Ok(()) if end < copy.upto => refuse(out, from, ErrorCode::ThrottlingQuotaExceeded),
             Ok(()) => {
-                let (bytes, reply) = (copy.batches.len(), Reply::Records { log_append_time: -1 });
+                let bytes = copy.batches.len();
+                let reply = Reply::Records { log_append_time: -1 };
                 let data = Walk::new(&copy.batches).filter(|one| !one.header.is_control());
                 state.view.received.add(bytes, data.map(|one| i64::from(one.header.records)).sum());
                 let deadline = copy.deadline;

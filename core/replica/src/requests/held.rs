@@ -49,7 +49,8 @@ impl HeldAnswers {
 
     /// Holds an answer. The caller must then ask Raft for a probe.
     pub(super) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) {
-        let (end, probe) = (state.log.stored().log_end(), state.raft.next_probe());
+        let end = state.log.stored().log_end();
+        let probe = state.raft.next_probe();
         self.bytes += size(&answer);
         self.answers.push_back(Answer { to, answer, end, probe, deadline: now.after(TIMEOUT) });
     }

@@ -73,7 +73,8 @@ impl Requests {
 
     /// Begins a hold. A repeated call changes nothing, even after the hold has ended.
     pub(super) fn hold(&mut self, now: Instant, stamp: u64, limit: Duration, state: &State) {
-        let (points, hold) = (self.points.get_or_insert_default(), Some((state.raft.epoch(), stamp)));
+        let points = self.points.get_or_insert_default();
+        let hold = Some((state.raft.epoch(), stamp));
         if points.hold != hold {
             // Queued writes keep their time limit, so that a series of holds cannot starve them.
             let latest = if points.has_queued { points.until.unwrap_or(now) } else { now.after(MAX_HOLD) };
@@ -140,10 +141,13 @@ impl Requests {
 }
 
 fn extent(state: &State) -> Extent {
-    let (log, view) = (state.log.stored(), &state.view.log);
-    let (start, end) = (log.log_start(), log.log_end());
+    let log = state.log.stored();
+    let view = &state.view.log;
+    let start = log.log_start();
+    let end = log.log_end();
     let stable = view.open_transactions().iter().map(|open| open.first_offset).fold(end, Offset::min).max(start);
     let tiered = log.config().tier.as_ref().map_or(0, |tier| log.tiered().offset_in(tier.folder));
-    let (broker, epoch) = (state.raft.me().key.broker, state.raft.epoch());
+    let broker = state.raft.me().key.broker;
+    let epoch = state.raft.epoch();
     Extent { broker, epoch, start, stable, end, last_epoch: view.epoch_at(end - 1), tiered }
 }

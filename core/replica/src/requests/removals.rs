@@ -33,7 +33,8 @@ impl Removals {
     pub(super) fn allow(&mut self, start: Offset, state: &State) -> Offset {
         self.follow(state);
         if start > self.cleared && matches!(self.step, Step::Idle) {
-            (self.wanted, self.step) = (start, Step::Deleting(Box::default()));
+            self.wanted = start;
+            self.step = Step::Deleting(Box::default());
         }
         start.min(self.cleared)
     }
@@ -60,7 +61,8 @@ impl Removals {
         if self.epoch != state.raft.epoch() {
             *self = Self { epoch: state.raft.epoch(), ..Self::default() };
         } else if matches!(self.step, Step::Committing(end) if end <= state.high_watermark()) {
-            (self.cleared, self.step) = (self.wanted, Step::Idle);
+            self.cleared = self.wanted;
+            self.step = Step::Idle;
         }
     }
 }

@@ -233,9 +233,12 @@ impl Cluster {
 
     /// Starts the process of a broker.
     pub fn start(&mut self, at: usize) {
-        let (partition, config, now) = (self.partition, self.config.clone(), self.now);
+        let partition = self.partition;
+        let config = self.config.clone();
+        let now = self.now;
         assert!(!self.runs(at), "it runs");
-        let (node, mut membership) = (&mut self.nodes[at], self.membership.clone());
+        let node = &mut self.nodes[at];
+        let mut membership = self.membership.clone();
         if membership.first.voters.iter().all(|voter| voter.key.broker != key(at).broker) {
             membership.first = Configuration::first(Vec::new());
         }
@@ -244,7 +247,9 @@ impl Cluster {
         } else {
             node.replica = Some(node.storage.member(partition, config, membership, now));
         }
-        (node.timer, node.stopped, node.retired) = (Instant::NEVER, false, false);
+        node.timer = Instant::NEVER;
+        node.stopped = false;
+        node.retired = false;
         self.step(at, ReplicaEvent::Start);
         self.update_sessions();
         self.deliver_target(at);
@@ -258,7 +263,8 @@ impl Cluster {
     /// Like `crash`, but applies `corrupt` to the disk while the process is down.
     pub fn crash_after(&mut self, at: usize, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) {
         let node = &mut self.nodes[at];
-        (node.replica, node.witness) = (None, None);
+        node.replica = None;
+        node.witness = None;
         node.storage = node.storage.crash(kind, corrupt);
         node.reaches.clear();
         node.hold = false;
@@ -329,7 +335,8 @@ impl Cluster {
             (None, Some(witness)) => witness.step(now, event, &mut effects),
             (None, None) => return,
         }
-        let (partition, mut questions) = (self.partition, Vec::new());
+        let partition = self.partition;
+        let mut questions = Vec::new();
         for effect in effects {
             let Some(effect) = self.nodes[at].storage.take(partition, effect) else {
                 self.work_soon(at);
@@ -361,7 +368,8 @@ impl Cluster {
     }
 
     fn work_soon(&mut self, at: usize) {
-        let (delay, incarnation) = (self.some_delay(), self.nodes[at].storage.me().incarnation);
+        let delay = self.some_delay();
+        let incarnation = self.nodes[at].storage.me().incarnation;
         self.after(delay, Happening::Work { at, incarnation });
     }
 

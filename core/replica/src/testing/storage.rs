@@ -216,7 +216,8 @@ impl Storage {
                 return None;
             }
             ReplicaEffect::Reopened { .. } => {
-                (self.failure, self.reopenings) = (None, self.reopenings + 1);
+                self.failure = None;
+                self.reopenings = self.reopenings + 1;
                 return None;
             }
             effect => return Some(effect),
@@ -255,7 +256,9 @@ impl Storage {
     pub fn finish(&mut self, work: Work) -> Done {
         match work {
             Work::Flush(partition, work) => {
-                let (upto, epoch, result) = (work.upto, work.epoch, work.run());
+                let upto = work.upto;
+                let epoch = work.epoch;
+                let result = work.run();
                 let suspect = result.is_err() && !work.rewritten;
                 self.flushes += 1;
                 // Write the flushed offset to the WAL, as the real broker does after a flush. This record would be

@@ -30,8 +30,10 @@ fn transactional(producer: ProducerId) -> Bytes {
 /// The next copy for the leader, from batches and their offsets.
 pub(super) fn source(cluster: &Cluster, placed: &[(Offset, Bytes)]) -> SourceBatches {
     let view = cluster.view(cluster.leader().unwrap());
-    let (at, leader_epoch) = (view.log.log_end(), view.epoch());
-    let (mut batches, mut upto) = (Vec::new(), at);
+    let at = view.log.log_end();
+    let leader_epoch = view.epoch();
+    let mut batches = Vec::new();
+    let mut upto = at;
     for (offset, batch) in placed {
         batches.extend(offset.to_be_bytes().iter().chain(&batch[8..]));
         upto = offset + i64::from(BatchHeader::parse(batch).unwrap().last_offset_delta) + 1;

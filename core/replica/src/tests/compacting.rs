@@ -13,7 +13,8 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::World;
 
 fn config(integrity: &Scrubber, bytes_per_second: u64) -> LogConfig {
-    let (delete_retention_ms, backoff) = (5000, Duration::from_secs(1));
+    let delete_retention_ms = 5000;
+    let backoff = Duration::from_secs(1);
     let compaction = CompactionConfig { delete_retention_ms, backoff, bytes_per_second, ..CompactionConfig::default() };
     LogConfig { compaction: Some(compaction), segment_ms: 500, integrity: integrity.clone(), ..LogConfig::default() }
 }
@@ -31,7 +32,9 @@ fn add_partition(fixture: &mut Fixture, config: LogConfig) -> TopicPartition {
 
 /// The offsets of the records that a consumer gets.
 fn offsets(world: &World, partition: TopicPartition) -> Vec<i64> {
-    let (view, mut offsets, mut at) = (world.view(partition), Vec::new(), 0);
+    let view = world.view(partition);
+    let mut offsets = Vec::new();
+    let mut at = 0;
     while at < view.log.log_end() {
         let slice = view.log.read_records(at, i64::MAX, 1, true).unwrap();
         offsets.extend(RecordIter::new(&slice.bytes).into_iter().flatten().map(|record| record.unwrap().offset));
@@ -56,7 +59,8 @@ fn an_idle_log_is_compacted_and_loses_its_tombstones_even_across_a_restart() {
 
 #[test]
 fn logs_take_turns_at_the_byte_rate_and_a_stopped_replica_gives_its_turn_up() {
-    let (mut fixture, integrity) = (Fixture::new(&[]), Scrubber::default());
+    let mut fixture = Fixture::new(&[]);
+    let integrity = Scrubber::default();
     let slow = add_partition(&mut fixture, config(&integrity, 1));
     fixture.world.advance(3000);
     let fast = add_partition(&mut fixture, config(&integrity, u64::MAX));

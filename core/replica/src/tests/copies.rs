@@ -62,7 +62,9 @@ impl Copies {
 
     /// Sends `write` to the replica `at`, and returns the token of the call.
     fn send(&mut self, at: usize, write: &Write) -> u64 {
-        let (acks, deadline, flow) = (Acks::All, Instant::NEVER, TransactionFlow::V1);
+        let acks = Acks::All;
+        let deadline = Instant::NEVER;
+        let flow = TransactionFlow::V1;
         let (key, value, producer) = match write {
             Write::Record(key, value, producer) => (key.as_bytes(), value.as_ref().map(String::as_bytes), *producer),
             Write::End(id, outcome) => {
@@ -143,7 +145,9 @@ impl Copies {
     /// Replays the committed records of the replica `at` up to its last stable offset.
     fn table(&self, at: usize) -> Table {
         let log = &self.cluster.view(at).log;
-        let (mut next, end, mut table) = (log.log_start(), log.last_stable_offset(), Table::new());
+        let mut next = log.log_start();
+        let end = log.last_stable_offset();
+        let mut table = Table::new();
         let aborted = log.aborted_transactions(next..end);
         while next < end {
             let slice = log.read(next, end, 1 << 20, true).expect("readable");

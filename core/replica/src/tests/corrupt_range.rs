@@ -111,8 +111,10 @@ fn replicas_wait_for_the_last_good_copy() {
 #[test]
 fn any_corruption_that_leaves_one_copy_of_each_batch_loses_nothing() {
     for seed in 0..60 {
-        let (mut cluster, mut rng) = (three(seed), SeededRng::new(seed));
-        let (good, mut places) = (bytes(&cluster, 0), [Vec::new(), Vec::new(), Vec::new()]);
+        let mut cluster = three(seed);
+        let mut rng = SeededRng::new(seed);
+        let good = bytes(&cluster, 0);
+        let mut places = [Vec::new(), Vec::new(), Vec::new()];
         for offset in 0..RECORDS as u64 {
             let spared = rng.below(3);
             for at in (0..3).filter(|at| *at != spared) {
@@ -215,7 +217,8 @@ fn replicas_lend_the_intact_batches_within_their_corrupt_ranges() {
         let config = LogConfig { integrity: Scrubber::new(1 << 30), index_interval_bytes: 1 << 20, ..one_segment() };
         let mut cluster = written_with(7, RECORDS, config);
         set_strategy(&mut cluster, UncleanRecovery::Manual, 2);
-        let (good, file) = (bytes(&cluster, 0), log_file(&dir(&cluster), 0));
+        let good = bytes(&cluster, 0);
+        let file = log_file(&dir(&cluster), 0);
         for at in 0..3 {
             let kind = if has_corrupt_range && at > 0 { CrashKind::Power } else { CrashKind::Process };
             let flip = |disk: &SimDisk, offset: u64| disk.flip_bit(&file, (offset + at as u64) * BATCH + 100, 0);
@@ -233,7 +236,8 @@ fn a_leader_repairs_a_range_that_ends_above_its_high_watermark() {
     let config = LogConfig { integrity: Scrubber::new(1 << 30), index_interval_bytes: 1 << 20, ..one_segment() };
     let mut cluster = written_with(8, RECORDS, config);
     set_strategy(&mut cluster, UncleanRecovery::Manual, 2);
-    let (leader, file) = (cluster.leader().expect("a leader"), log_file(&dir(&cluster), 0));
+    let leader = cluster.leader().expect("a leader");
+    let file = log_file(&dir(&cluster), 0);
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     others.into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
     cluster.produce(leader, batch(&["uncommitted"]), Acks::All, Instant::NEVER);

@@ -66,7 +66,8 @@ pub(super) fn log_file(dir: &Path, base: Offset) -> PathBuf {
 /// All batches of a replica's log, byte for byte.
 pub(super) fn bytes(cluster: &Cluster, at: usize) -> Vec<u8> {
     let log = &cluster.view(at).log;
-    let (mut from, mut all) = (log.log_start(), Vec::new());
+    let mut from = log.log_start();
+    let mut all = Vec::new();
     while from < log.log_end() {
         let slice = log.read(from, log.log_end(), 1 << 20, true).expect("readable");
         match slice.cold {
@@ -244,7 +245,8 @@ fn records_that_no_replica_has_are_reported_as_lost() {
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");
-    let (corrupted, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    let corrupted = (leader + 1) % 3;
+    let behind = (leader + 2) % 3;
     cluster.isolate(behind, false);
     cluster.run(500);
     assert_eq!(write(&mut cluster, 10), 10, "held by two");

@@ -172,7 +172,8 @@ impl History {
 
     /// Checks that every acknowledged record is at its acknowledged offset, and that the offsets have no gaps.
     fn verify(&self) -> BTreeMap<Offset, String> {
-        let (seed, found) = (self.seed, records(&self.fixture.world, self.fixture.partition));
+        let seed = self.seed;
+        let found = records(&self.fixture.world, self.fixture.partition);
         for (offset, value) in &self.acked {
             assert_eq!(found.get(offset), Some(value), "seed {seed}: acknowledged record {offset}");
         }

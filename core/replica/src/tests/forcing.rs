@@ -104,7 +104,8 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     cluster.run(3_000);
     cluster.isolate(stale, true);
     wait_out(&mut cluster);
-    let (me, other) = (broker(&cluster, stale), broker(&cluster, leader));
+    let me = broker(&cluster, stale);
+    let other = broker(&cluster, leader);
     assert_eq!(force(&mut cluster, stale, &[me]), Err(ForceRefusal::LeftOut(other)));
     // Force both reachable brokers as voters. The request goes to `stale`, but the old leader has the longer log and
     // must win the election.

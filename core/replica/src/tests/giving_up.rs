@@ -34,7 +34,8 @@ fn corrupted(batches: &[&[u64]]) -> (Cluster, BTreeMap<Offset, String>) {
     let mut cluster = Cluster::led(3, batches.len(), config(), 1);
     (0..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
     cluster.run_until("agreement", Cluster::agree);
-    let (all, file) = (records(&cluster.view(0), 20), log_file(&dir(&cluster), 8));
+    let all = records(&cluster.view(0), 20);
+    let file = log_file(&dir(&cluster), 8);
     for (node, batches) in cluster.nodes.iter().zip(batches) {
         batches.iter().for_each(|batch| node.storage.disk.flip_bit(&file, batch * BATCH + 100, 1).expect("there"));
     }
@@ -79,7 +80,8 @@ fn a_voter_that_is_away_is_waited_for() {
     let mut cluster = Cluster::led(3, 3, config(), 1);
     (0..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
     cluster.run_until("agreement", Cluster::agree);
-    let (all, file) = (records(&cluster.view(0), 20), log_file(&dir(&cluster), 8));
+    let all = records(&cluster.view(0), 20);
+    let file = log_file(&dir(&cluster), 8);
     cluster.crash(2, CrashKind::Process);
     (0..2).for_each(|at| cluster.nodes[at].storage.disk.flip_bit(&file, 100, 1).expect("there"));
     give_up(&mut cluster);
@@ -113,7 +115,9 @@ fn a_reachable_replica_that_stays_silent_keeps_the_records_from_being_given_up()
 
 fn a_corrupt_marker_is_not_given_up() {
     let mut cluster = Cluster::led(3, 1, config(), 1);
-    let (producer, flow, deadline) = (Producer { id: 7, epoch: 0 }, TransactionFlow::V1, Instant::NEVER);
+    let producer = Producer { id: 7, epoch: 0 };
+    let flow = TransactionFlow::V1;
+    let deadline = Instant::NEVER;
     let builder = BatchBuilder::new(START_WALL, Codec::None).producer(producer.id, 0, 0).transactional();
     let batch = builder.push(None, Some(b"aborted")).build().expect("a batch");
     let marker_at = batch.len() as u64;

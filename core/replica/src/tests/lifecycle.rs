@@ -119,7 +119,8 @@ fn a_stopped_replica_answers_and_does_nothing() {
 fn an_idle_replica_asks_for_nothing_but_its_retention_check() {
     let mut fixture = Fixture::new(&[]);
     assert!(fixture.produce_with(batch(&["a"]), Acks::All, Instant::NEVER) > 0);
-    let (calls, timers) = (fixture.world.storage.flushes, fixture.world.timer_count());
+    let calls = fixture.world.storage.flushes;
+    let timers = fixture.world.timer_count();
     fixture.world.advance(250_000);
     assert_eq!(fixture.world.storage.flushes, calls);
     assert_eq!(fixture.world.timer_count(), timers);

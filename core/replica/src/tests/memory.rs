@@ -159,7 +159,8 @@ fn no_batch_of_a_live_producer_is_appended_twice() {
                 node.storage.pools.get(Kind::Producers).sized(producers * PRODUCER_BYTES);
             }
             // Producers expire only between the faults, under one leader.
-            let (leader, fault) = (cluster.leader().unwrap(), (round % 12 >= 10).then(|| cluster.rng.below(4)));
+            let leader = cluster.leader().unwrap();
+            let fault = (round % 12 >= 10).then(|| cluster.rng.below(4));
             // A leader that is cut off has to truncate this round's batches.
             cluster.isolate(leader, fault != Some(0));
             let tokens = live.map(|(producer, sequence)| backfill(&mut cluster, leader, producer, sequence));
@@ -198,7 +199,9 @@ fn no_batch_of_a_live_producer_is_appended_twice() {
 fn markers_of_unknown_producers_wait_for_room() {
     let (mut fixture, end) = filled();
     let mut abort = |id| {
-        let (producer, outcome, flow) = (Producer { id, epoch: 0 }, TransactionOutcome::Abort, TransactionFlow::V1);
+        let producer = Producer { id, epoch: 0 };
+        let outcome = TransactionOutcome::Abort;
+        let flow = TransactionFlow::V1;
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: Some(0) };
         let token = fixture.call(PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
         matches!(fixture.answer(token), Some(PartitionAnswer::MarkerCommitted { .. }))
@@ -212,7 +215,9 @@ fn markers_of_unknown_producers_wait_for_room() {
 fn all_owners_share_the_excess_for_markers() {
     let (mut fixture, _) = filled();
     let _other = limit(&fixture, 100).account(&Owner::Topic("other".into())).charge(60 * PRODUCER_BYTES);
-    let (producer, outcome, flow) = (Producer { id: 100, epoch: 0 }, TransactionOutcome::Abort, TransactionFlow::V1);
+    let producer = Producer { id: 100, epoch: 0 };
+    let outcome = TransactionOutcome::Abort;
+    let flow = TransactionFlow::V1;
     let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: Some(0) };
     let token = fixture.call(PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
     assert!(!matches!(fixture.answer(token), Some(PartitionAnswer::MarkerCommitted { .. })));

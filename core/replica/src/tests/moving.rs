@@ -137,7 +137,8 @@ fn no_produce_fails_while_the_number_of_replicas_changes() {
     for (seed, min_in_sync) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
         let mut cluster = Cluster::with_spares(seed, 1, 2, None, config(), min_in_sync);
         lead(&mut cluster);
-        let (mut tokens, mut was_short) = (Vec::new(), false);
+        let mut tokens = Vec::new();
+        let mut was_short = false;
         for (epoch, target) in [(1, &[0, 1, 2][..]), (2, &[0][..])] {
             cluster.move_to(target, epoch);
             while cluster.reached.last() != Some(&epoch) {
@@ -331,7 +332,8 @@ fn a_replica_comes_back(lost: bool) {
     let mut cluster = fixture(9, 1);
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
-    let (stays, back) = ((leader + 1) % 3, (leader + 2) % 3);
+    let stays = (leader + 1) % 3;
+    let back = (leader + 2) % 3;
     cluster.move_to(&[leader, stays, 3], 1);
     cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&1));
     cluster.finish_move();

@@ -67,7 +67,8 @@ fn idle_replicas_ask_for_no_timer_but_retention() {
 fn another_replica_leads_when_the_leader_is_gone() {
     for kind in [CrashKind::Process, CrashKind::Power] {
         let mut cluster = Cluster::led(2, 3, durable(), 2);
-        let (mut expected, mut epoch) = (Vec::new(), 0);
+        let mut expected = Vec::new();
+        let mut epoch = 0;
         for round in 0..4 {
             for n in 0..5 {
                 let value = format!("{round}:{n}");
@@ -460,7 +461,8 @@ fn deleted_records_do_not_return_with_another_leader() {
     }
     cluster.run_until("agreement", Cluster::agree);
     let leader = cluster.leader().expect("a leader");
-    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let slow = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let delete =
         |cluster: &mut Cluster, before, deadline| cluster.call(leader, PartitionOp::DeleteRecords { before, deadline });
     let token = delete(&mut cluster, 2, Instant::NEVER);

@@ -115,7 +115,8 @@ impl History {
             return;
         }
         self.victim = Some(at);
-        let (dir, disk) = (dir(&self.cluster), self.cluster.nodes[at].storage.disk.clone());
+        let dir = dir(&self.cluster);
+        let disk = self.cluster.nodes[at].storage.disk.clone();
         let flushed = if self.cluster.runs(at) { self.flushed[at] } else { self.known_flushed(at) };
         let Ok(entries) = disk.list(&dir) else { return };
         if entries.is_empty() {
@@ -146,7 +147,8 @@ impl History {
             return false;
         }
         let view = self.cluster.view(at);
-        let (mut from, end) = (view.log.log_start(), view.log.log_end());
+        let mut from = view.log.log_start();
+        let end = view.log.log_end();
         let mut warmed = 0;
         while from < end {
             match view.log.read_unverified(from, end, 1 << 20).map(millrace_storage::Unverified::trust) {
@@ -180,7 +182,9 @@ impl History {
     }
 
     fn receive(&mut self) {
-        let (answers, acked, seed) = (&mut self.cluster.answers, &mut self.acked, self.seed);
+        let answers = &mut self.cluster.answers;
+        let acked = &mut self.acked;
+        let seed = self.seed;
         self.pending.retain(|(token, value)| match answers.remove(token) {
             None => true,
             Some(PartitionAnswer::Produced { base_offset, .. }) => {
@@ -207,11 +211,13 @@ impl History {
 }
 
 fn run_all(seeds: std::ops::Range<u64>) {
-    let (mut hurt, mut repaired) = (0, 0);
+    let mut hurt = 0;
+    let mut repaired = 0;
     for seed in seeds {
         let run = std::panic::catch_unwind(|| History::new(seed).run());
         let (one, other) = run.unwrap_or_else(|_| panic!("seed {seed}"));
-        (hurt, repaired) = (hurt + one, repaired + other);
+        hurt = hurt + one;
+        repaired = repaired + other;
     }
     assert!(hurt > 20 && repaired > 10, "{hurt} segments were hurt, {repaired} ranges repaired");
 }

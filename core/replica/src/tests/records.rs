@@ -43,7 +43,8 @@ fn nobody_sees_a_start_that_is_not_durable() {
     let mut fixture = ten_records();
     let view = fixture.world.replica(fixture.partition).view().log.clone();
     fixture.world.hold = true;
-    let (first, second) = (delete(&mut fixture, 4), delete(&mut fixture, 2));
+    let first = delete(&mut fixture, 4);
+    let second = delete(&mut fixture, 2);
     assert_eq!(view.log_start(), 0);
     assert!(fixture.answer(second).is_none(), "nor is the second answered by the first, which may still be lost");
     fixture.work();

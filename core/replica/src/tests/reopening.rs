@@ -54,7 +54,8 @@ fn every_failure_passes_or_lasts_as_it_is_classed() {
         for (error, passes) in [(full(), can_pass), (failed_flush.clone(), false)] {
             let mut cluster = Cluster::led(5, brokers, small_segments(), 1);
             (0..5).for_each(|n| assert_eq!(write(&mut cluster, n), n as i64));
-            let (at, view) = (cluster.leader().expect("a leader"), cluster.view(0));
+            let at = cluster.leader().expect("a leader");
+            let view = cluster.view(0);
             fail(&mut cluster, at, activity, &error);
             assert_eq!(failure(&cluster, at), Some((activity, passes)), "{error}");
             cluster.run(3_000);
@@ -149,7 +150,8 @@ fn a_failed_swap_is_finished_even_if_its_note_is_corrupt() {
             cluster.produce(0, keyed(&format!("k={n}")).build().expect("a batch"), Acks::All, Instant::NEVER);
         }
         cluster.run_until("the failure", |cluster| failure(cluster, 0) == Some((Activity::Swap, true)));
-        let (disk, note) = (cluster.nodes[0].storage.disk.clone(), dir(&cluster).join("exchange"));
+        let disk = cluster.nodes[0].storage.disk.clone();
+        let note = dir(&cluster).join("exchange");
         if is_corrupt {
             disk.flip_bit(&note, 9, 0).expect("there");
         }
@@ -268,7 +270,8 @@ fn a_follower_that_has_lost_acknowledged_records_ends_the_epoch() {
     let mut cluster = Cluster::led(1, 3, from_the_page_cache(), 3);
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
-    let (at, epoch) = ((leader + 1) % 3, cluster.view(leader).epoch());
+    let at = (leader + 1) % 3;
+    let epoch = cluster.view(leader).epoch();
     cluster.nodes[at].storage.disk.flip_bit(&log_file(&dir(&cluster), 0), 65, 0).expect("there");
     fail(&mut cluster, at, Activity::Swap, &full());
     await_reopening(&mut cluster, at);

@@ -62,7 +62,8 @@ fn the_scrub_finds_corruption_and_another_replica_repairs_it() {
             let mut cluster = written_with(21, 14, config);
             let leader = cluster.leader().expect("a leader");
             let at = if of_leader { leader } else { (leader + 1) % 3 };
-            let (dir, disk) = (dir(&cluster), cluster.nodes[at].storage.disk.clone());
+            let dir = dir(&cluster);
+            let disk = cluster.nodes[at].storage.disk.clone();
             let base = bases(&disk, &dir)[2];
             let good = file(&disk, &dir, base);
             harm(&disk, &dir, base);
@@ -91,7 +92,8 @@ fn corrupt_records_that_a_follower_needs() {
     for n in 10..24 {
         assert_eq!(write(&mut cluster, n), n as Offset);
     }
-    let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[leader].storage.disk.clone();
     let base = *bases(&disk, &dir).iter().find(|base| **base >= 14).expect("a segment");
     let good = file(&disk, &dir, base);
     disk.flip_bit(&log_file(&dir, base), 400, 1).expect("there");
@@ -115,7 +117,8 @@ fn a_leader_that_cannot_be_repaired() {
     let leader = cluster.leader().expect("a leader");
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     cluster.lost = others.map(|other| (leader, other, "Repair")).to_vec();
-    let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[leader].storage.disk.clone();
     let base = bases(&disk, &dir)[2];
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
@@ -151,7 +154,8 @@ fn corrupt_uncommitted_records() {
     cluster.lost = others.map(|other| (leader, other, "FetchResponse")).to_vec();
     let pending: Vec<u64> =
         (8..14).map(|n| cluster.produce(leader, batch(&[&format!("{n:0200}")]), Acks::All, Instant::NEVER)).collect();
-    let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[leader].storage.disk.clone();
     cluster.run(150);
     let base = *bases(&disk, &dir).iter().rev().nth(1).expect("a sealed segment");
     assert!(base >= 8 && cluster.view(leader).log.high_watermark() == 8, "{base} is not committed");
@@ -269,7 +273,8 @@ fn corruption_below_a_truncation() {
         cluster.produce(leader, batch(&[&format!("{n:0200}")]), Acks::All, Instant::NEVER);
     }
     cluster.run(100);
-    let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[leader].storage.disk.clone();
     let base = 6;
     assert!(bases(&disk, &dir).contains(&base) && bases(&disk, &dir).contains(&8), "{:?}", bases(&disk, &dir));
     // Drop repair requests, so that nothing is repaired before the truncation is done.
@@ -302,7 +307,8 @@ fn two_replicas_with_different_corrupt_records_repair_each_other() {
     for kind in [CrashKind::Process, CrashKind::Power] {
         let mut cluster = written_with(31, 8, small_segments());
         let leader = cluster.leader().expect("a leader");
-        let (second, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+        let second = (leader + 1) % 3;
+        let behind = (leader + 2) % 3;
         cluster.crash(behind, CrashKind::Process);
         for n in 8..16 {
             assert_eq!(write(&mut cluster, n), n as Offset);
@@ -329,7 +335,8 @@ fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
     let leader = cluster.leader().expect("a leader");
     // Drop the leader's repair requests, so that its records stay corrupt while the test reads them.
     cluster.lost = (0..3).map(|other| (leader, other, "Repair")).collect();
-    let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[leader].storage.disk.clone();
     let base = bases(&disk, &dir)[2];
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
@@ -349,7 +356,8 @@ fn a_single_voter_serves_what_is_left() {
     }
     cluster.crash(0, CrashKind::Process);
     cluster.start(0);
-    let (dir, disk) = (dir(&cluster), cluster.nodes[0].storage.disk.clone());
+    let dir = dir(&cluster);
+    let disk = cluster.nodes[0].storage.disk.clone();
     let bases = bases(&disk, &dir);
     disk.flip_bit(&log_file(&dir, bases[2]), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
@@ -374,7 +382,8 @@ fn a_repair_may_be_interrupted_anywhere() {
                 let (config, integrity) = scrubbed();
                 let mut cluster = written_with(25, 14, config);
                 let at = (cluster.leader().expect("a leader") + 1) % 3;
-                let (dir, disk) = (dir(&cluster), cluster.nodes[at].storage.disk.clone());
+                let dir = dir(&cluster);
+                let disk = cluster.nodes[at].storage.disk.clone();
                 let base = bases(&disk, &dir)[2];
                 let good = file(&disk, &dir, base);
                 harm(&disk, &dir, base);
@@ -410,8 +419,10 @@ fn a_second_fault_during_a_repair_is_survived() {
         let (config, integrity) = scrubbed();
         let mut cluster = written_with(26, 14, config);
         let leader = cluster.leader().expect("a leader");
-        let (at, third) = ((leader + 1) % 3, (leader + 2) % 3);
-        let (dir, disk) = (dir(&cluster), cluster.nodes[at].storage.disk.clone());
+        let at = (leader + 1) % 3;
+        let third = (leader + 2) % 3;
+        let dir = dir(&cluster);
+        let disk = cluster.nodes[at].storage.disk.clone();
         let base = bases(&disk, &dir)[2];
         disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
         match second_fault {

@@ -29,7 +29,8 @@ fn split(fails_over: bool) -> (Cluster, usize) {
     let mut cluster = Cluster::led(1, 3, LogConfig { segment_bytes: 200, retention_ms: -1, ..LogConfig::default() }, 2);
     cluster.write("early");
     let keeper = cluster.leader().expect("a leader");
-    let (restored, away) = ((keeper + 1) % 3, (keeper + 2) % 3);
+    let restored = (keeper + 1) % 3;
+    let away = (keeper + 2) % 3;
     let snapshot = cluster.nodes[restored].storage.disk.crash(CrashKind::Power);
     cluster.crash(away, CrashKind::Process);
     if fails_over {
@@ -184,7 +185,8 @@ fn the_only_voter_sets_its_records_aside_for_a_forced_leader() {
     cluster.write("early");
     cluster.run_until("agreement", Cluster::agree);
     let keeper = cluster.leader().expect("a leader");
-    let (forced, other) = ((keeper + 1) % 3, (keeper + 2) % 3);
+    let forced = (keeper + 1) % 3;
+    let other = (keeper + 2) % 3;
     cluster.crash(forced, CrashKind::Process);
     cluster.run(1_000);
     cluster.move_to(&[keeper], 1);
@@ -232,7 +234,8 @@ fn records_that_were_never_committed_are_not_set_aside() {
 fn a_restored_replica_does_not_believe_that_it_is_still_the_only_voter() {
     let cluster = Cluster::new(3, 2, LogConfig::default(), 1);
     let voter = |at: usize| Voter { key: cluster.nodes[at].storage.me().key, role: VoterRole::Data };
-    let (alone, grown) = (Configuration::first(vec![voter(0)]), Configuration::first(vec![voter(0), voter(1)]));
+    let alone = Configuration::first(vec![voter(0)]);
+    let grown = Configuration::first(vec![voter(0), voter(1)]);
     let keeps = |incarnation, assigned: &Configuration| {
         let mut state = HardState { recovering: true, configuration: Some(alone.clone()), ..HardState::default() };
         state.distrust_sole_vote(ReplicaInstance { key: voter(0).key, incarnation }, assigned);

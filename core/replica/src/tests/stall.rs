@@ -124,7 +124,8 @@ fn a_replica_of_a_process_that_hangs_leaves_leading_to_others() {
 /// Writes to the leader every 100 ms for `ms` milliseconds. Returns how many writes were refused, and which replicas
 /// have led.
 fn write_for(cluster: &mut Cluster, ms: u64) -> (usize, BTreeSet<usize>) {
-    let (mut tokens, mut led) = (Vec::new(), BTreeSet::new());
+    let mut tokens = Vec::new();
+    let mut led = BTreeSet::new();
     for n in 0..ms / 100 {
         if let Some(at) = cluster.leader() {
             led.insert(at);

@@ -49,7 +49,8 @@ fn a_follower_appends_and_asks_for_flushes_while_one_is_running() {
 #[test]
 fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
     let (mut cluster, leader, follower) = idle();
-    let (send_budget, silent) = (cluster.send_budget(leader), BrokerId(i32::try_from(follower).expect("small")));
+    let send_budget = cluster.send_budget(leader);
+    let silent = BrokerId(i32::try_from(follower).expect("small"));
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 30, 100_000);
     let ends = [follower, 3 - leader - follower].map(|at| cluster.view(at).log.log_end());
@@ -69,7 +70,8 @@ fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
 #[test]
 fn a_silent_follower_gives_its_part_back_when_it_leaves_the_in_sync_replicas() {
     let (mut cluster, leader, follower) = idle();
-    let (send_budget, silent) = (cluster.send_budget(leader), BrokerId(i32::try_from(follower).expect("small")));
+    let send_budget = cluster.send_budget(leader);
+    let silent = BrokerId(i32::try_from(follower).expect("small"));
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 10, 100_000);
     assert!(send_budget.is_streamed_full(silent, false));
@@ -118,7 +120,8 @@ fn a_response_waits_for_the_write_of_a_configuration() {
     cluster
         .run_until("a fetch", |cluster| cluster.runs(behind) && cluster.replica(behind).consensus().fetch().is_some());
     let configuration = cluster.replica(leader).consensus().configuration().clone();
-    let (epoch, configuration) = (configuration.id.epoch, Some(configuration));
+    let epoch = configuration.id.epoch;
+    let configuration = Some(configuration);
     let vote = Err(Denial::Epoch);
     let late = VoteResponse { epoch, asked: epoch, pre: true, vote, recovering: false, leader: None, configuration };
     let [from, to] = [leader, behind].map(|at| cluster.nodes[at].storage.me());

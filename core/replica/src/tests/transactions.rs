@@ -28,7 +28,8 @@ fn produce(sequence: i32, token: VerificationToken) -> PartitionOp {
 }
 
 pub(super) fn abort(decided_at: Offset) -> PartitionOp {
-    let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
+    let outcome = TransactionOutcome::Abort;
+    let flow = TransactionFlow::V1;
     let marker = Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 1, decided_at: Some(decided_at) };
     PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER }
 }
@@ -139,7 +140,8 @@ fn a_replica_that_has_missed_deleted_batches_reports_the_same_last_stable_offset
     // The transaction has its batches at 0 and 3, and the log ends at 6.
     for (before, stable) in [(2, 3), (3, 3), (5, 6)] {
         let (mut cluster, first) = cluster();
-        let (second, away) = ((first + 1) % 3, (first + 2) % 3);
+        let second = (first + 1) % 3;
+        let away = (first + 2) % 3;
         cluster.crash(away, CrashKind::Process);
         for sequence in 0..2 {
             begin(&mut cluster, first, sequence);

@@ -32,7 +32,8 @@ fn consensus(cluster: &Cluster, at: usize) -> &Raft {
 
 /// Delivers the response of a faulty leader to the follower `at`. `body` gets the leader's epoch.
 fn respond(cluster: &mut Cluster, at: usize, body: fn(i32) -> FetchBody) {
-    let (leader, follower) = (consensus(cluster, cluster.leader().expect("a leader")), consensus(cluster, at));
+    let leader = consensus(cluster, cluster.leader().expect("a leader"));
+    let follower = consensus(cluster, at);
     let response = FetchResponse {
         epoch: leader.epoch(),
         leader: leader.leader(),

@@ -51,7 +51,8 @@ impl PartitionView {
     /// a queued write after its election, so it has inherited all its transactions.
     #[must_use]
     pub fn inherited(&self, open: OpenTransaction) -> Option<InheritedTransaction> {
-        let (first, leader_epoch) = (self.place(open.first_offset), self.leader_epoch().unwrap_or(LeaderEpoch::MAX));
+        let first = self.place(open.first_offset);
+        let leader_epoch = self.leader_epoch().unwrap_or(LeaderEpoch::MAX);
         (first.epoch < leader_epoch).then_some(InheritedTransaction { first, leader_epoch })
     }
 }

@@ -200,8 +200,8 @@ impl Witness {
         hard_state.recovering |= self.raft.status().recovering;
         let restored = restored(&hard_state, self.raft.configuration().clone());
         let seed = seed(self.partition, self.raft.me());
-        (self.raft, self.phase) =
-            (self.raft.reopened(restored, settings(self.session_timeout), seed, false), Phase::Running);
+        self.raft = self.raft.reopened(restored, settings(self.session_timeout), seed, false);
+        self.phase = Phase::Running;
         self.reopening.succeed(now.instant, self.partition, false, out);
         self.deliver(now, Event::Start, out);
     }
@@ -224,7 +224,8 @@ impl Witness {
             self.deliver(now, Event::Timer, out);
         }
         if self.retires && matches!(self.phase, Phase::Running | Phase::Failed) && self.raft.is_outside() {
-            (self.phase, self.retired) = (Phase::Stopping, true);
+            self.phase = Phase::Stopping;
+            self.retired = true;
         }
         if self.phase == Phase::Stopping && self.is_drained() {
             self.phase = Phase::Stopped;

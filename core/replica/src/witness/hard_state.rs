@@ -41,7 +41,8 @@ pub(super) fn stored(tp: TopicPartition, record: &Record) -> Vec<wal::Record> {
     let mut stored = match record {
         Record::Truncated { to, epoch } => vec![wal::Record::Truncated { tp, to: *to, epoch: *epoch }],
         Record::Reset { start, below } => {
-            let (to, offset) = (*start, *start);
+            let to = *start;
+            let offset = *start;
             let begins = [wal::Record::Truncated { tp, to: 0, epoch: 0 }, wal::Record::LogStart { tp, offset }];
             let below = below.map(|EpochStart { epoch, start, .. }| wal::Record::Epoch { tp, epoch, start });
             begins.into_iter().chain(below).chain([wal::Record::WitnessEnd { tp, end: to }]).collect()

@@ -108,7 +108,8 @@ fn a_witness_that_cannot_store_its_vote_sends_no_more_messages() {
     cluster.run(800);
     let now = cluster.now;
     let witness = cluster.nodes[WITNESS].witness.as_mut().expect("it runs");
-    let (mut out, error) = (Vec::new(), DiskError::Exists { path: "qstate".into() });
+    let mut out = Vec::new();
+    let error = DiskError::Exists { path: "qstate".into() };
     for token in 1..100 {
         witness.step(now, ReplicaEvent::WriteDone { token, result: Err(error.clone()) }, &mut out);
     }

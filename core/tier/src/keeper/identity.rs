@@ -40,7 +40,9 @@ impl Identity {
 
     pub(super) fn advance(&mut self, context: KeeperContext<'_>, out: &mut Vec<Effect>) -> Instant {
         if self.known != context.store_id {
-            (self.known, self.due, self.backoff) = (context.store_id, Instant::ZERO, Backoff::default());
+            self.known = context.store_id;
+            self.due = Instant::ZERO;
+            self.backoff = Backoff::default();
             context.health.set(Err(UNREAD.to_owned()));
         }
         if !self.is_calling && self.due <= context.now.instant {
@@ -73,7 +75,8 @@ impl Identity {
             }
             (None, Err(error)) => format!("the store cannot be written: {error}"),
             (Some(_), Ok(_)) => {
-                (self.due, self.backoff) = (context.now.instant.after(INTERVAL), Backoff::default());
+                self.due = context.now.instant.after(INTERVAL);
+                self.backoff = Backoff::default();
                 return context.health.set(Ok(()));
             }
             (Some(id), Err(error)) => match error.failure {

@@ -122,7 +122,8 @@ impl Purges {
                 .set_purge_failure(Some(format!("the folder {} cannot be emptied: {error}", pass.folder)));
         }
         context.health.set_purge_failure(None);
-        (self.next_poll, self.backoff) = (now, Backoff::default());
+        self.next_poll = now;
+        self.backoff = Backoff::default();
         if pass.after.is_none() {
             let is_over = folder.emptied_at.is_some() && !folder.is_refilled;
             out.push(if is_over { Effect::Purged(pass.folder) } else { Effect::Emptied(pass.folder) });

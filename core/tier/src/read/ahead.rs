@@ -25,12 +25,16 @@ const MAX_PARTS: usize = 32;
 impl Cache {
     /// Queues the parts after the blocks `read`, which a consumer has just read from, perhaps to their end.
     pub(super) fn read_ahead(&mut self, now: Instant, log: &RemoteLog<'_>, read: &Part, is_finished: bool) {
-        let (id, window) = (read.id.log, self.window(now, read, is_finished));
+        let id = read.id.log;
+        let window = self.window(now, read, is_finished);
         if is_finished {
             self.slots.entry(read.id).and_modify(|slot| slot.finished = Some((now, window)));
         }
         let spare = if window > 0 { self.spare_bytes(now, log.consumer) } else { 0 };
-        let (mut from, mut left, mut spare, mut pending) = (read.id.end, window, spare, 0);
+        let mut from = read.id.end;
+        let mut left = window;
+        let mut spare = spare;
+        let mut pending = 0;
         for _ in 0..MAX_PARTS {
             if from >= log.offsets.end || left == 0 {
                 return;
@@ -44,7 +48,8 @@ impl Cache {
                 }
                 Some((part, loaded)) => {
                     pending += loaded.map_or_else(|| part.batch_bytes(), |_| 0);
-                    (from, left) = (part.id.end, left.saturating_sub(part.batch_bytes()));
+                    from = part.id.end;
+                    left = left.saturating_sub(part.batch_bytes());
                     continue;
                 }
             };
@@ -52,7 +57,9 @@ impl Cache {
             let fits =
                 |next: &Part| next.size() <= spare && (next.id.level != Level::Blocks || next.batch_bytes() <= most);
             let Some(next) = next.filter(fits) else { return };
-            (from, left, spare) = (next.id.end, left.saturating_sub(next.batch_bytes()), spare - next.size());
+            from = next.id.end;
+            left = left.saturating_sub(next.batch_bytes());
+            spare = spare - next.size();
             pending += next.batch_bytes();
             if self.request(now, log.consumer, next).has_failed {
                 return;

@@ -120,7 +120,9 @@ impl Cache {
             self.evict(old.part.id);
         }
         self.queue.push_back(id);
-        let (part, charge, waiters) = (Arc::new(part), Weak::new(), BTreeSet::new());
+        let part = Arc::new(part);
+        let charge = Weak::new();
+        let waiters = BTreeSet::new();
         let slot = Slot { part, loaded: None, consumer, since: now, kept_until: now, finished: None, charge, waiters };
         self.slots.insert(id, slot);
         Some(id)
@@ -168,7 +170,8 @@ impl Cache {
     pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, CachePermit)> {
         let (at, lacks_room) = self.next_in_turn(now)?;
         let slot = self.slots.get(&self.queue[at])?;
-        let (part, consumer) = (Arc::clone(&slot.part), slot.consumer);
+        let part = Arc::clone(&slot.part);
+        let consumer = slot.consumer;
         self.is_owner_blocked = lacks_room;
         if lacks_room || !self.make_room(now, part.size()) {
             drop(self.shares.account(consumer).filter(|_| self.blocked_since.is_none()).map(Account::refuse));
@@ -294,7 +297,8 @@ impl Cache {
             self.slots.remove(&part.id);
             return wakes;
         };
-        (slot.loaded, slot.since) = (Some(Arc::new(loaded)), now);
+        slot.loaded = Some(Arc::new(loaded));
+        slot.since = now;
         match part.id.level {
             Level::Blocks => self.stats.downloaded_bytes += part.batch_bytes() as u64,
             _ => self.index_bytes += part.size(),

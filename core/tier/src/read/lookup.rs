@@ -30,13 +30,15 @@ impl Cache {
         from: &mut Offset,
         mut skips: impl FnMut(&Part) -> bool,
     ) -> Result<Option<Arc<Loaded>>, Miss> {
-        let (id, consumer) = (LogId::of(log), log.consumer);
+        let id = LogId::of(log);
+        let consumer = log.consumer;
         self.shares.note_read(consumer, log.owner, now);
         'parts: while *from < log.offsets.end {
             let Some(slot) = self.lowest(id, *from) else {
                 return Err(self.request(now, consumer, Part::listing(id, log)));
             };
-            let (part, since) = (Arc::clone(&slot.part), slot.since);
+            let part = Arc::clone(&slot.part);
+            let since = slot.since;
             if skips(&part) {
                 *from = part.id.end;
                 continue;

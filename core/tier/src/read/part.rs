@@ -197,7 +197,8 @@ impl Loaded {
             },
             Content::Footer(footer) => {
                 let rest = footer.blocks.get(block_at(&footer.blocks, offset)?..)?;
-                let (first, end_of) = (rest.first()?, |count| rest.get(count).map_or(own.id.end, |b: &Block| b.base));
+                let first = rest.first()?;
+                let end_of = |count| rest.get(count).map_or(own.id.end, |b: &Block| b.base);
                 let joins = |(block, count): &(&Block, usize)| {
                     block.range().end - first.range().start <= run as u64 && end_of(*count) <= upto.min(own.id.end)
                 };

@@ -32,7 +32,8 @@ impl Reader {
         for skips in 0..=MAX_SKIPS {
             let Some(blocks) = self.0.lock().find(now, log, &mut from, |_| false)? else { break };
             let share = self.0.lock().hold(now, log.consumer, &blocks.part)?;
-            let (part, mut rest) = (&blocks.part, blocks.batches(from, Some(share)));
+            let part = &blocks.part;
+            let mut rest = blocks.batches(from, Some(share));
             let first = Walk::new(&rest).find(|one| one.header.last_offset() >= from);
             let Some(first) = first.filter(|one| one.header.base_offset <= from) else {
                 return Err(self.0.lock().reject(now, part, from));
@@ -77,6 +78,7 @@ impl RemoteLog<'_> {
 fn take(batches: &Bytes, offsets: &Range<Offset>, max_bytes: usize) -> Option<(Slice, LeaderEpoch)> {
     let last =
         Walk::new(batches).take_while(|one| one.end() <= max_bytes && one.header.last_offset() < offsets.end).last()?;
-    let (bytes, next) = (batches.slice(..last.end()), last.header.last_offset() + 1);
+    let bytes = batches.slice(..last.end());
+    let next = last.header.last_offset() + 1;
     Some((Slice { bytes, first: offsets.start, next, is_older: true, ..Slice::default() }, last.header.leader_epoch))
 }

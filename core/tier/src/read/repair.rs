@@ -91,7 +91,9 @@ impl RepairReader {
     /// Looks for the first batches of `offsets`. The caller makes the returned request, and passes its outcome to
     /// [`Self::answered`].
     pub fn read(&mut self, offsets: Range<Offset>, context: &RepairContext<'_>) -> (RepairAnswer, Option<Request>) {
-        let (now, log, from) = (context.now, context.log, offsets.start);
+        let now = context.now;
+        let log = context.log;
+        let from = offsets.start;
         let Some(tier) = &log.config().tier else { return (RepairAnswer::Lacks(Offset::MAX), None) };
         let place = PartitionPath::new(&tier.path, log.partition().partition);
         let is_beyond =
@@ -116,7 +118,8 @@ impl RepairReader {
     /// Takes the outcome of the call.
     pub fn answered(&mut self, outcome: Outcome) {
         if outcome.is_ok() {
-            (self.waiting_since, self.backoff) = (None, Backoff::default());
+            self.waiting_since = None;
+            self.backoff = Backoff::default();
         }
         if let Some((_, slot)) = &mut self.call {
             *slot = Some(outcome);
@@ -136,7 +139,8 @@ impl RepairReader {
         place: &PartitionPath,
         context: &RepairContext<'_>,
     ) -> Result<RepairAnswer, RepairAnswer> {
-        let (from, none) = (offsets.start, || RepairAnswer::Lacks(Offset::MAX));
+        let from = offsets.start;
+        let none = || RepairAnswer::Lacks(Offset::MAX);
         if self.index.unreadable.contains(&from) {
             return Err(RepairAnswer::Lacks(self.index.unreadable.end));
         }
@@ -198,7 +202,8 @@ impl RepairReader {
         place: &PartitionPath,
         context: &RepairContext<'_>,
     ) -> Result<Bytes, RepairAnswer> {
-        let (from, part) = (offsets.start, |range| Request::Get(place.data(entry.name), Some(range)));
+        let from = offsets.start;
+        let part = |range| Request::Get(place.data(entry.name), Some(range));
         let footer = match self.index.footer.take().filter(|(name, _)| *name == entry.name) {
             Some((_, footer)) => footer,
             None => {
@@ -233,7 +238,8 @@ impl RepairReader {
             return Ok(part);
         }
         if self.suspect.as_ref() != Some(&request) {
-            (self.suspect, self.index) = (Some(request), Index::default());
+            self.suspect = Some(request);
+            self.index = Index::default();
             return Err(RepairAnswer::Pending);
         }
         tracing::warn!(partition = %context.log.partition(), %request, "the store's copy of corrupt records is missing or corrupt too");

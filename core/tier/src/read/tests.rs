@@ -66,7 +66,8 @@ fn a_search_reads_one_part_of_each_level() {
         assert_eq!(fixture.search(since, None), Some((10 * offset, offset, 1)));
         assert_eq!(fixture.reader.stats().downloads, 5);
     }
-    let (mut fixture, local) = (Fixture::new(1 << 20, 100), Some((5_000, 100, 1)));
+    let mut fixture = Fixture::new(1 << 20, 100);
+    let local = Some((5_000, 100, 1));
     assert_eq!([fixture.search(Some(991), local), fixture.search(None, local)], [local; 2]);
     assert_eq!(fixture.reader.stats().downloads, 2, "the manifest shows that the local record wins");
 }

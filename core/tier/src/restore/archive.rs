@@ -156,7 +156,8 @@ impl Archive<'_> {
 
     /// Lists the names directly in `folder`. That of a folder ends with a slash, and costs one call at most.
     pub fn children(self, folder: &str) -> Result<Vec<String>, RestoreError> {
-        let (mut names, mut after) = (Vec::<String>::new(), None);
+        let mut names = Vec::<String>::new();
+        let mut after = None;
         loop {
             let (objects, has_more) = self.page(folder, after)?;
             let inside = objects.iter().filter_map(|object| object.path.strip_prefix(folder));
@@ -177,8 +178,8 @@ impl Archive<'_> {
     pub(super) fn survey_of(self, partition_path: &PartitionPath, names: &[Name]) -> Result<Survey, RestoreError> {
         let name = names.iter().copied().rfind(|name| !name.is_claim());
         let manifest = name.map(|name| self.manifest(partition_path, name)).transpose()?.unwrap_or_default();
-        let (entries, lacks_manifest) =
-            (self.entries(partition_path, &manifest)?, name.is_none() && self.has_objects(partition_path)?);
+        let entries = self.entries(partition_path, &manifest)?;
+        let lacks_manifest = name.is_none() && self.has_objects(partition_path)?;
         Ok(Survey { claimed: names.last().map_or(0, |last| last.epoch), name, manifest, lacks_manifest, entries })
     }
 

@@ -68,14 +68,16 @@ impl Archive<'_> {
     pub fn audit(self, partition_path: &PartitionPath, checksums: bool) -> Result<Audit, RestoreError> {
         let mut audit = Audit::default();
         let Some(survey) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
-        (audit.objects, audit.bytes) = (survey.manifest.objects(), survey.manifest.bytes());
+        audit.objects = survey.manifest.objects();
+        audit.bytes = survey.manifest.bytes();
         let sizes: BTreeMap<_, _> =
             self.list(partition_path.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
         let mut last_footer: Option<Footer> = None;
         for entry in &survey.entries {
             // Compaction removes aborted transactions from the lists.
             let before = last_footer.take().filter(|_| entry.base > survey.manifest.compared);
-            let (path, stated) = (partition_path.data(entry.name), entry.snapshot().end);
+            let path = partition_path.data(entry.name);
+            let stated = entry.snapshot().end;
             match sizes.get(&path) {
                 None => drop(audit.flaws.insert(path, Discrepancy::Missing)),
                 // An entry that was cut no longer counts its snapshot.
@@ -93,7 +95,8 @@ impl Archive<'_> {
             }
         }
         let Some(latest) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
-        let (was_used, is_used) = (paths(partition_path, &survey), paths(partition_path, &latest));
+        let was_used = paths(partition_path, &survey);
+        let is_used = paths(partition_path, &latest);
         audit.flaws.retain(|path, _| is_used.contains(path));
         // A leader puts its claim before its first object.
         if survey.lacks_manifest && latest.claimed == 0 {
@@ -256,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_point_without_an_anchor_keeps_its_objects_and_misses_a_lost_one() {
-        let (partition_path, name) = (PartitionPath::new("c/t/", 0), |counter| Name { epoch: 1, counter });
+        let partition_path = PartitionPath::new("c/t/", 0);
+        let name = |counter| Name { epoch: 1, counter };
         let entry = Entry { name: name(1), end: 5, bytes: 1, footer_len: 1, ..Entry::default() };
         let of_point = Manifest { entries: vec![entry], ..Manifest::default() };
         let greatest = Manifest { unexplained: vec![(name(1), name(3))], ..Manifest::default() };

@@ -48,18 +48,21 @@ impl PartitionCopy<'_> {
     /// # Errors
     /// A store fails, or an object is missing or corrupt.
     pub async fn run(&self, slice: &Slice) -> Result<Range<Offset>, RestoreError> {
-        let (Range { start, end }, place) = (slice.offsets.clone(), &self.from.1);
+        let Range { start, end } = slice.offsets.clone();
+        let place = &self.from.1;
         let SliceObjects { manifest: source, entries, .. } = slice.objects(self.from.0, place).await?;
         // The replicas begin with this snapshot.
         let tail =
             entries.iter().rposition(|entry| entry.snapshot_len > 0 && entry.end <= slice.undecided.unwrap_or(end));
-        let (mut written, mut log_start) = (Written::default(), start);
+        let mut written = Written::default();
+        let mut log_start = start;
         for (at, entry) in entries.iter().enumerate() {
             match self.add(entry, &mut written).await {
                 Ok(snapshot) if Some(at) == tail => self.finish_object(snapshot, &mut written).await?,
                 Ok(_) => {}
                 Err(RestoreError::Missing(_) | RestoreError::Corrupt(..)) if self.skips_lost => {
-                    (written, log_start) = (Written { count: written.count, ..Written::default() }, entry.end);
+                    written = Written { count: written.count, ..Written::default() };
+                    log_start = entry.end;
                 }
                 Err(error) => return Err(error),
             }
@@ -115,7 +118,9 @@ impl PartitionCopy<'_> {
         let Some((entry, parts)) = written.joined.finish(snapshot) else { return Ok(()) };
         // A name always has the same bytes (rule B2), so each size of objects has its own names.
         let name = |counter| Name { epoch: self.epoch - LeaderEpoch::from(self.mebibytes), counter };
-        let (object, page, manifest) = (name(written.count + 1), name(written.count + 2), &mut written.manifest);
+        let object = name(written.count + 1);
+        let page = name(written.count + 2);
+        let manifest = &mut written.manifest;
         written.count += 2;
         self.put(self.to.1.data(object), parts).await?;
         manifest.entries.push(Entry { name: object, ..entry });

@@ -198,7 +198,8 @@ impl Archive<'_> {
         let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, left_from, read)) else {
             return Err(error.unwrap_or_else(|| RestoreError::Missing(partition_path.objects())));
         };
-        let (unexplained, anchors) = (newest.unexplained.clone(), newest.anchors.clone());
+        let unexplained = newest.unexplained.clone();
+        let anchors = newest.anchors.clone();
         let manifest = Manifest { log_start: start, undecided, unexplained, anchors, ..kept };
         let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
         let entries = self.entries(partition_path, &manifest)?;
@@ -229,7 +230,8 @@ impl Archive<'_> {
         let listed = self.list(&partition_path.objects())?.into_iter().map(|object| (object.path, object.size));
         let sizes: BTreeMap<String, u64> = listed.collect();
         for entry in entries {
-            let (path, size) = (partition_path.data(entry.name), entry.snapshot().end);
+            let path = partition_path.data(entry.name);
+            let size = entry.snapshot().end;
             // Only a get proves that an object is missing.
             if sizes.get(&path).is_none_or(|listed| *listed < size) && self.get(&path, Some(size - 1..size))?.is_empty()
             {
@@ -243,7 +245,8 @@ impl Archive<'_> {
 
 fn describe(offsets: std::ops::Range<Offset>, entries: &[Entry]) -> Origin {
     let times = || entries.iter().map(|entry| entry.max_timestamp).filter(|time| *time >= 0);
-    let (begins_at, ends_at) = (times().next(), times().next_back());
+    let begins_at = times().next();
+    let ends_at = times().next_back();
     Origin {
         offsets,
         begins_at,
@@ -262,7 +265,8 @@ mod tests {
 
     #[test]
     fn a_point_whose_records_are_all_deleted_needs_no_page() {
-        let (partition_path, name) = (PartitionPath::new("c/t/", 0), |counter| Name { epoch: 1, counter });
+        let partition_path = PartitionPath::new("c/t/", 0);
+        let name = |counter| Name { epoch: 1, counter };
         let page = Page { name: name(3), base: 0, end: 26, max_timestamp: 0, bytes: 100, objects: 2 };
         let mut store = MemoryStore::default();
         for (counter, log_start, pages) in [(4, 0, vec![page]), (9, 60, Vec::new())] {

@@ -104,7 +104,9 @@ impl Seed {
         is_alone: bool,
     ) -> Self {
         let source = config.tier.clone().filter(|tier| tier.is_restored || is_alone);
-        let (manifest, entries, chosen) = (Manifest::default(), VecDeque::new(), (pinned(epoch), epoch));
+        let manifest = Manifest::default();
+        let entries = VecDeque::new();
+        let chosen = (pinned(epoch), epoch);
         Self { disk, partition, config, epoch, is_alone, chosen, source, asked: None, manifest, entries }
     }
 
@@ -122,7 +124,8 @@ impl Seed {
 
     /// Lets the log begin empty, without a call to the store.
     pub fn abandon(&mut self) {
-        (self.source, self.asked) = (None, None);
+        self.source = None;
+        self.asked = None;
     }
 
     /// Takes the next step, with the outcome of the last call if one was requested. This blocks on disk I/O.

@@ -67,7 +67,8 @@ impl Slice {
             if let Some((kept, from)) = seam.filter(|_| self.is_same_in(&manifest, &later))
                 && first_lost(store, place, &others[from..], &sizes).await?.is_none()
             {
-                (entries, lost) = ([&entries[..kept], &others[from..]].concat(), None);
+                entries = [&entries[..kept], &others[from..]].concat();
+                lost = None;
             }
         }
         Ok(SliceObjects { lost: lost.map(|at| entries[at].name), manifest, entries })
@@ -88,7 +89,8 @@ impl Slice {
         store: AsyncStore<'_>,
         place: &PartitionPath,
     ) -> Result<(Manifest, Vec<Entry>), RestoreError> {
-        let (Range { start, end }, mut entries) = (self.offsets.clone(), Vec::new());
+        let Range { start, end } = self.offsets.clone();
+        let mut entries = Vec::new();
         let manifest = read(store, place.manifest(name), None, |bytes| Manifest::decode(bytes)).await?;
         for page in manifest.pages.iter().filter(|page| page.base.max(start) < page.end.min(end)) {
             entries.extend(read(store, place.data(page.name), None, |bytes| page.decode(bytes)).await?);
@@ -116,7 +118,8 @@ impl Archive<'_> {
 /// A listing does not show that an object is archived, and reading each would delay the restore of a long log.
 #[must_use]
 pub fn first_to_be_archived(entries: &[Entry]) -> Vec<Name> {
-    let (mut names, mut largest) = (Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut largest = 0;
     for entry in entries {
         if entry.snapshot().end > largest {
             largest = entry.snapshot().end;
@@ -133,7 +136,8 @@ async fn first_lost(
     sizes: &BTreeMap<String, u64>,
 ) -> Result<Option<usize>, RestoreError> {
     for (at, entry) in entries.iter().enumerate() {
-        let (path, size) = (place.data(entry.name), entry.snapshot().end);
+        let path = place.data(entry.name);
+        let size = entry.snapshot().end;
         // Only a get proves that an object is missing.
         if sizes.get(&path) < Some(&size) {
             match read(store, path, Some(size - 1..size), |last| last.first().map(|_| ()).ok_or(FormatError::Malformed))
@@ -172,7 +176,8 @@ pub(super) async fn read<T>(
     range: Option<Range<u64>>,
     decode: impl Fn(&Bytes) -> Result<T, FormatError>,
 ) -> Result<T, RestoreError> {
-    let (request, mut decoded) = (Request::Get(path.clone(), range), Err(FormatError::Malformed));
+    let request = Request::Get(path.clone(), range);
+    let mut decoded = Err(FormatError::Malformed);
     for _ in 0..3 {
         if decoded.is_err()
             && let Response::Bytes(bytes) =

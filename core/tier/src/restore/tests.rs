@@ -51,7 +51,8 @@ fn blank(seed: u64) -> SimDisk {
 }
 
 fn open(disk: &SimDisk, config: LogConfig, records: &[Record]) -> Log {
-    let (disk, mut state): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), HardState::default());
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    let mut state = HardState::default();
     records.iter().for_each(|record| state.apply(record));
     let known = RecoveryInput::from_state(&state, false);
     let (log, recovery) = Log::open(&disk, &partition_dir(partition(0)), partition(0), config, &known, NOW).unwrap();
@@ -68,10 +69,12 @@ fn append(log: &mut Log, batch: &[u8]) {
 
 /// A store with the pinned partition.
 fn store() -> Mutex<MemoryStore> {
-    let (mut log, mut store) = (open(&blank(0), config(false), &[]), MemoryStore::default());
+    let mut log = open(&blank(0), config(false), &[]);
+    let mut store = MemoryStore::default();
     let record = |id| BatchBuilder::new(NOW.wall, Codec::None).producer(id, 0, 0).transactional().push(None, None);
     let marker = |id, outcome| {
-        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id, epoch: 0 };
+        let flow = TransactionFlow::V1;
         marker_batch(&Marker { producer, outcome, flow, coordinator_epoch: 5, decided_at: None }, NOW.wall).unwrap()
     };
     (0..END - 2).for_each(|offset| append(&mut log, &record(7 + offset % 2).build().unwrap()));
@@ -81,7 +84,8 @@ fn store() -> Mutex<MemoryStore> {
     [marker(7, Commit), marker(8, Abort)].iter().for_each(|batch| append(&mut log, batch));
     log.flushed(END + 2);
     log.view().set_high_watermark(END + 2);
-    let (settings, epochs) = (&config(false).tier.unwrap(), &|| vec![EpochMark { epoch: 3, start: 0, nonce: 9 }]);
+    let settings = &config(false).tier.unwrap();
+    let epochs = &|| vec![EpochMark { epoch: 3, start: 0, nonce: 9 }];
     let check_interval = Duration::from_secs(1);
     let fixture = UploadContext {
         now: NOW,
@@ -94,7 +98,8 @@ fn store() -> Mutex<MemoryStore> {
         store: &crate::StoreHealth::default(),
         check_interval,
     };
-    let (mut uploader, mut effects) = (Uploader::new(settings, 0, 3), Vec::new());
+    let mut uploader = Uploader::new(settings, 0, 3);
+    let mut effects = Vec::new();
     loop {
         uploader.advance(&fixture, &mut effects);
         match effects.pop() {
@@ -116,8 +121,8 @@ fn pin(store: &Mutex<MemoryStore>) -> Survey {
 
 /// Runs a seed. Each call fails once.
 fn grow(disk: &SimDisk, number: i32, all: bool, store: &Mutex<MemoryStore>) -> Result<Vec<Record>, RestoreError> {
-    let (mut seed, mut outcome) =
-        (Seed::new(Arc::new(disk.clone()), partition(number), config(all), EPOCH, false), None);
+    let mut seed = Seed::new(Arc::new(disk.clone()), partition(number), config(all), EPOCH, false);
+    let mut outcome = None;
     loop {
         let request = match seed.advance(outcome)? {
             Next::Call(request) => request,
@@ -149,7 +154,8 @@ fn a_power_loss_at_any_step_leads_to_the_same_log_without_open_transactions() {
             let mut disk = blank(changes);
             disk.set_power_off_after(Some(changes));
             let records = grow(&disk, 0, all, &store).unwrap_or_else(|_| {
-                (disk, failures) = (disk.crash(CrashKind::Power), failures + 1);
+                disk = disk.crash(CrashKind::Power);
+                failures = failures + 1;
                 grow(&disk, 0, all, &store).unwrap()
             });
             let log = open(&disk.crash(CrashKind::Power), config(all), &records);
@@ -190,7 +196,8 @@ fn a_late_manifest_of_the_old_leader_changes_nothing() {
 
 #[test]
 fn a_log_begins_empty_only_after_a_leader_or_in_an_added_partition() {
-    let (store, disk) = (store(), blank(0));
+    let store = store();
+    let disk = blank(0);
     for number in [0, 1] {
         assert!(matches!(grow(&disk, number, true, &Mutex::default()), Err(RestoreError::Missing(_))), "a wrong store");
     }
@@ -222,7 +229,8 @@ fn a_flipped_bit_stops_a_seed_and_is_found_by_an_audit() {
 #[test]
 fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
     let store = store();
-    let (archive, entries) = (Archive(&|request| store.lock().call(request)), pin(&store).entries);
+    let archive = Archive(&|request| store.lock().call(request));
+    let entries = pin(&store).entries;
     store.lock().page_len = 1;
     store.lock().objects.remove(&partition_path().data(entries[0].name));
     let last = entries.last().unwrap().name;
@@ -286,9 +294,10 @@ fn a_later_manifest_replaces_a_lost_object_only_if_it_has_the_same_records() {
         |later| later.entries = later.entries.split_off(1),
     ];
     for (number, change) in changes.into_iter().enumerate() {
-        let (store, place) = (store(), partition_path());
-        let (archive, Survey { name, manifest, mut entries, .. }) =
-            (Archive(&|request| store.lock().call(request)), pin(&store));
+        let store = store();
+        let place = partition_path();
+        let archive = Archive(&|request| store.lock().call(request));
+        let Survey { name, manifest, mut entries, .. } = pin(&store);
         let bytes = store.lock().objects.remove(&place.data(entries[1].name)).unwrap();
         entries[1].name = pinned(EPOCH + 1);
         // Retention has meanwhile dropped the first object.
@@ -299,7 +308,8 @@ fn a_later_manifest_replaces_a_lost_object_only_if_it_has_the_same_records() {
             .lock()
             .objects
             .extend([(place.data(entries[1].name), bytes), (place.manifest(pinned(EPOCH + 2)), later.encode())]);
-        let (slice, is_same) = (Slice { manifest: name, offsets: 0..END, undecided: None }, number == 0);
+        let slice = Slice { manifest: name, offsets: 0..END, undecided: None };
+        let is_same = number == 0;
         assert_eq!(archive.entries_of(&place, &slice).unwrap() == entries, is_same, "{number}");
         assert_eq!(archive.is_repaired(&place, &slice).unwrap(), is_same);
         assert_eq!(
@@ -319,7 +329,8 @@ fn an_abort_of_records_that_were_uploaded_as_committed_is_found() {
         flaws.into_values().filter(|flaw| matches!(flaw, Discrepancy::Outcome(..))).collect::<Vec<_>>()
     };
     assert!(outcomes().is_empty());
-    let (path, start) = (partition_path().data(entries[0].name), entries[0].bytes as usize);
+    let path = partition_path().data(entries[0].name);
+    let start = entries[0].bytes as usize;
     let mut object = store.lock().objects[&path].to_vec();
     let part = &mut object[start..start + entries[0].footer_len as usize];
     let mut footer = crate::Footer::decode(part).unwrap();

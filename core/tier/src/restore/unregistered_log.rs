@@ -105,7 +105,8 @@ impl UnregisteredLog {
         last: &Entry,
         footer: &Footer,
     ) -> Result<Vec<Record>, RestoreError> {
-        let (tp, end) = (self.0.partition(), self.end());
+        let tp = self.0.partition();
+        let end = self.end();
         for open in self.0.producers().filter(|one| one.current_txn_start >= 0).collect::<Vec<_>>() {
             let mut across = footer.aborted.iter().filter(|one| one.first_offset < end && one.marker_offset >= end);
             let is_aborted = is_of_point(manifest) || across.any(|one| one.producer_id == open.producer_id);
@@ -134,7 +135,8 @@ impl UnregisteredLog {
         let folder = self.0.config().tier.as_ref().map_or(0, |tier| tier.folder);
         let decided = manifest.undecided.unwrap_or(end).min(end);
         let tiered = Tiered { folder, offset: if decided > manifest.log_start { decided } else { 0 } };
-        let (compared, purged) = (manifest.compared.min(end), manifest.purged.min(end));
+        let compared = manifest.compared.min(end);
+        let purged = manifest.purged.min(end);
         records.extend([
             Record::Epoch { tp, epoch, start: end },
             Record::LogStart { tp, offset: manifest.log_start },

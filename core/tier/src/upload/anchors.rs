@@ -46,7 +46,8 @@ fn is_own(want: &ManifestRequest, anchor: &Anchor) -> bool {
 
 /// Returns the anchors that stay.
 pub(super) fn retained(want: &ManifestRequest, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
-    let (oldest, serving) = (want.floor.as_ref(), find(want, manifest, epoch));
+    let oldest = want.floor.as_ref();
+    let serving = find(want, manifest, epoch);
     let is_unpublished = |anchor: &&Anchor| Some(&anchor.name) > oldest && !want.published.contains(&anchor.name);
     let (own, others): (Vec<_>, Vec<_>) =
         manifest.anchors.iter().rev().filter(is_unpublished).partition(|anchor| is_own(want, anchor));
@@ -72,7 +73,9 @@ pub(super) fn new(
     is_compacted: bool,
     line: &mut CallSequence,
 ) -> Option<Anchor> {
-    let (needed, log_start, copied_at) = (want.needed, manifest.log_start, manifest.copied_at);
+    let needed = want.needed;
+    let log_start = manifest.log_start;
+    let copied_at = manifest.copied_at;
     let first = edit::first_above(manifest, if is_compacted { 0 } else { needed }, &mut |page| line.page(page));
     // A page that cannot be read stops no upload.
     let first = first.or_else(|| line.is_paused().then(|| Some(Name::default())))?;

@@ -78,7 +78,8 @@ impl Checks {
         self.failure = check.advance(line)?.err();
         line.succeed();
         if self.failure.is_some() {
-            (self.running, self.recheck_at) = (None, now.after(self.backoff.pause()));
+            self.running = None;
+            self.recheck_at = now.after(self.backoff.pause());
             return Some(());
         }
         if let Some((path, _)) = check.lost.as_ref().filter(|_| self.lost.is_none()) {

@@ -29,7 +29,8 @@ pub(super) struct CallSequence {
 
 impl CallSequence {
     pub(super) fn new(ticket: Ticket, partition_path: PartitionPath) -> Self {
-        let (now, backoff) = (Instant::ZERO, Backoff::default());
+        let now = Instant::ZERO;
+        let backoff = Backoff::default();
         Self {
             ticket,
             partition_path,
@@ -85,7 +86,8 @@ impl CallSequence {
 
     /// Clears the upload error after a success.
     pub(super) fn succeed(&mut self) {
-        (self.problem, self.backoff) = (None, Backoff::default());
+        self.problem = None;
+        self.backoff = Backoff::default();
     }
 
     /// Returns `Some(None)` if a get finds no object.
@@ -112,7 +114,8 @@ impl CallSequence {
         }
         let Some((_, Some(outcome))) = self.call.take().filter(|(asked, _)| *asked == what) else {
             let lane = if self.ticket.is_sweep { Lane::Delete } else { lane };
-            (self.call, self.unsent) = (Some((what, None)), Some(UploadEffect::Call(self.ticket, lane, request())));
+            self.call = Some((what, None));
+            self.unsent = Some(UploadEffect::Call(self.ticket, lane, request()));
             return None;
         };
         Some(outcome)

@@ -81,7 +81,8 @@ impl Merge {
         };
         let sound: Vec<_> = self.objects.iter().rev().take(self.merged).map_while(open).collect();
         let mut objects = self.objects.split_off(self.objects.len() - self.packed);
-        let (mut joined, mut last_snapshot) = (Joined::default(), Bytes::new());
+        let mut joined = Joined::default();
+        let mut last_snapshot = Bytes::new();
         objects.truncate(self.packed.saturating_sub(sound.len()));
         for (entry, bytes, footer, snapshot) in sound.into_iter().rev() {
             for block in &footer.blocks {

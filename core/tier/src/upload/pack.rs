@@ -69,24 +69,28 @@ impl Pack {
 
     fn object(&self, export: &Export, base: Offset) -> Result<(Entry, Vec<Bytes>), ExportError> {
         let mut entry = Entry { base, end: base, max_timestamp: -1, stored_at: self.now, ..Entry::default() };
-        let (mut blocks, mut parts) = (Vec::new(), Vec::new());
+        let mut blocks = Vec::new();
+        let mut parts = Vec::new();
         while entry.end < export.offsets.end {
             let mut max_timestamp = -1;
             let slice = export.read(entry.end, self.sizes.block as usize, |header, batch| {
                 max_timestamp = newest(header, batch).max(max_timestamp);
             })?;
-            let (position, len) = (entry.bytes, len_of(&slice.bytes));
+            let position = entry.bytes;
+            let len = len_of(&slice.bytes);
             if position > 0 && position.saturating_add(len) > self.sizes.object {
                 break;
             }
             blocks.push(Block { base: slice.first, position, len, max_timestamp, checksum: crc32c(&slice.bytes) });
-            (entry.end, entry.bytes) = (slice.next, position + len);
+            entry.end = slice.next;
+            entry.bytes = position + len;
             entry.max_timestamp = entry.max_timestamp.max(max_timestamp);
             parts.push(slice.bytes);
         }
         let footer = Footer { blocks, aborted: aborted(export, base..entry.end)? }.encode();
         let snapshot = if entry.end == export.offsets.end { export.snapshot()? } else { Bytes::new() };
-        (entry.footer_len, entry.snapshot_len) = (len_of(&footer), len_of(&snapshot));
+        entry.footer_len = len_of(&footer);
+        entry.snapshot_len = len_of(&snapshot);
         parts.extend([footer, snapshot].into_iter().filter(|part| !part.is_empty()));
         Ok((entry, parts))
     }

@@ -43,7 +43,8 @@ pub(super) fn round(
     context: &UploadContext<'_>,
 ) -> Option<(Pack, bool)> {
     let UploadContext { log, settings, now, .. } = context;
-    let (from, sizes) = (manifest.end().max(log.log_start()), log.config().tier_sizes);
+    let from = manifest.end().max(log.log_start());
+    let sizes = log.config().tier_sizes;
     let compared = log.compaction_state().compared;
     if !settings.copies {
         return None;

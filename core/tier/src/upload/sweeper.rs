@@ -75,7 +75,8 @@ impl Sweeper {
 
     /// Takes one step. Returns `None` if there is nothing to do now.
     pub(super) fn step(&mut self, confirmed: Name, manifest: &Manifest, context: &UploadContext<'_>) -> Option<()> {
-        let (line, now) = (&mut self.line, context.now.instant);
+        let line = &mut self.line;
+        let now = context.now.instant;
         line.is_ready(now).then_some(())?;
         let Some(sweep) = &mut self.sweep else {
             let is_whole = self.next_whole <= now;
@@ -100,7 +101,8 @@ impl Sweeper {
                     if sweep.is_whole {
                         sweep.paths.pop_front();
                     } else {
-                        (sweep.paths, sweep.is_listed) = (VecDeque::new(), true);
+                        sweep.paths = VecDeque::new();
+                        sweep.is_listed = true;
                     }
                     return Some(());
                 }
@@ -120,7 +122,8 @@ impl Sweeper {
             sweep.is_listed = sweep.after.is_none();
         } else {
             if sweep.is_whole {
-                (self.unexplained, self.has_lost_log) = (sweep.unexplained, Some(sweep.has_lost_log));
+                self.unexplained = sweep.unexplained;
+                self.has_lost_log = Some(sweep.has_lost_log);
                 let usual = Duration::from_millis(context.settings.sweep_interval_ms.unsigned_abs().max(1));
                 self.next_whole = now.after(if sweep.has_lost_log { usual.min(LOST_LOG_INTERVAL) } else { usual });
             }

@@ -66,15 +66,20 @@ fn a_doubted_clock_expires_no_object_but_the_size_limit_holds() {
 
 #[test]
 fn a_doubted_clock_sweeps_no_spared_object() {
-    let (settings, mut log, folder) = (settings(), open(LogConfig::default()), PartitionPath::new("c/t/", 0));
-    let (object, name) = (folder.data(Name { epoch: 1, counter: 1 }), Name { epoch: 1, counter: 2 });
+    let settings = settings();
+    let mut log = open(LogConfig::default());
+    let folder = PartitionPath::new("c/t/", 0);
+    let object = folder.data(Name { epoch: 1, counter: 1 });
+    let name = Name { epoch: 1, counter: 2 };
     let manifest = Manifest { spared: Some((name, 900)), ..Manifest::default() };
     for (doubt, stays) in [(i64::MAX, true), (500, true), (0, false)] {
-        let (mut uploader, mut store) = (Uploader::new(&settings, 0, 3), MemoryStore::default());
+        let mut uploader = Uploader::new(&settings, 0, 3);
+        let mut store = MemoryStore::default();
         store.objects.insert(folder.manifest(name), manifest.encode());
         store.objects.insert(object.clone(), "records".into());
         log.set_clock_doubt(doubt);
-        let (context, mut effects) = (context(1_000, &log, &settings), Vec::new());
+        let context = context(1_000, &log, &settings);
+        let mut effects = Vec::new();
         uploader.advance(&context, &mut effects);
         while let Some(UploadEffect::Call(ticket, _, request)) = effects.pop() {
             uploader.answered(ticket, store.call(&request));
@@ -86,7 +91,8 @@ fn a_doubted_clock_sweeps_no_spared_object() {
 
 #[test]
 fn a_doubted_clock_does_not_age_the_copy_of_a_compacted_log() {
-    let (mut log, two_days) = (open(LogConfig::default()), 48 * 3_600_000);
+    let mut log = open(LogConfig::default());
+    let two_days = 48 * 3_600_000;
     let mut state = log.compaction_state();
     state.purged = 1;
     let _record = log.set_compaction_state(state);
@@ -98,8 +104,10 @@ fn a_doubted_clock_does_not_age_the_copy_of_a_compacted_log() {
 
 #[test]
 fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
-    let (settings, log) = (&settings(), open(LogConfig::default()));
-    let (mut uploader, mut store) = (Uploader::new(settings, 0, 3), MemoryStore::default());
+    let settings = &settings();
+    let log = open(LogConfig::default());
+    let mut uploader = Uploader::new(settings, 0, 3);
+    let mut store = MemoryStore::default();
     let mut ask = |wall, taker| {
         let extent = Extent { broker: BrokerId(1), epoch: 3, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
         let want =

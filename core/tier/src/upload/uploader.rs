@@ -193,7 +193,9 @@ impl Uploader {
 
     /// Takes one step. Returns `None` if it has to wait.
     fn step(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<()> {
-        let (line, own, now) = (&mut self.line, self.name, context.now.instant);
+        let line = &mut self.line;
+        let own = self.name;
+        let now = context.now.instant;
         self.step = match &mut self.step {
             Step::Claim => line.put(Lane::Control, line.partition_path.manifest(own), Vec::new).map(|()| FIND)?,
             Step::Find { after, greatest, has_own } => {
@@ -264,11 +266,14 @@ impl Uploader {
 
     /// Makes the manifest `name` of an earlier leader agree with the log (rule B7).
     fn cut(&mut self, name: Name, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let (partition, start, line) = (context.log.partition(), context.log.log_start(), &mut self.line);
+        let partition = context.log.partition();
+        let start = context.log.log_start();
+        let line = &mut self.line;
         if let Some(undecided) = undecided(&self.manifest) {
             self.manifest = edit::keep(&self.manifest, 0..undecided, &mut |page| line.page(page))?;
         }
-        let (from, end) = (self.manifest.log_start.max(start), self.manifest.end());
+        let from = self.manifest.log_start.max(start);
+        let end = self.manifest.end();
         let lost = edit::divergence(&self.manifest, &(context.epochs)(), from);
         // A compacted copy lacks values because of later records and markers, also of those above its end.
         let is_compacted = context.settings.keeps_all_local && self.manifest.compared > 0;
@@ -290,7 +295,8 @@ impl Uploader {
         if self.manifest.end() <= from {
             self.manifest = self.manifest.emptied();
         }
-        let (end, local_start) = (self.manifest.end().max(start), context.log.local_start());
+        let end = self.manifest.end().max(start);
+        let local_start = context.log.local_start();
         if end < local_start {
             // A rebuilt state may have forgotten a deletion that the manifest records (rule W10).
             self.raise_start(from.min(local_start), context, out);
@@ -313,7 +319,8 @@ impl Uploader {
     }
 
     fn begin_round(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let (start, has_failed_repair) = (context.log.log_start(), std::mem::take(&mut self.is_repairing));
+        let start = context.log.log_start();
+        let has_failed_repair = std::mem::take(&mut self.is_repairing);
         self.permit = None;
         if let Some(want) = self.want.as_deref().filter(|_| self.confirmed.is_some()) {
             let names =
@@ -359,7 +366,8 @@ impl Uploader {
             // A new copy voids all anchors. Without objects none begins, or two takers would void each other's for ever.
             let copied_at = if round.is_some() { context.now.wall } else { self.manifest.copied_at };
             let compacted = context.log.compaction_state();
-            let (compared, purged) = (compacted.compared, compacted.purged);
+            let compared = compacted.compared;
+            let purged = compacted.purged;
             Manifest { log_start: start, copied_at, compared, purged, ..self.manifest.emptied() }
         } else {
             edit::keep(&self.manifest, start..kept, &mut |page| self.line.page(page))?
@@ -376,7 +384,8 @@ impl Uploader {
 
     /// Whether the restore point's request, if there is one, needs no manifest before the next records.
     fn is_served(&mut self) -> bool {
-        let (manifest, epoch) = (&self.manifest, self.name.epoch);
+        let manifest = &self.manifest;
+        let epoch = self.name.epoch;
         let Some(want) = self.want.as_deref() else { return true };
         if manifest.end() < want.extent.end {
             return true;
@@ -389,7 +398,8 @@ impl Uploader {
 
     /// Gives the next manifest its name and its anchors.
     fn name_manifest(&mut self, context: &UploadContext<'_>) -> Option<Step> {
-        let (name, next) = (Name { counter: self.name.counter + 1, ..self.name }, &mut self.next);
+        let name = Name { counter: self.name.counter + 1, ..self.name };
+        let next = &mut self.next;
         if let Some(want) = self.want.as_deref().filter(|want| next.end() >= want.extent.end) {
             if anchors::find(want, next, name.epoch).is_none() && !anchors::is_overtaken(want, next) {
                 let anchor = anchors::new(want, next, name, context.settings.keeps_all_local, &mut self.line)?;
@@ -454,9 +464,11 @@ impl Uploader {
 
     fn confirm(&mut self) -> Step {
         let earlier = std::mem::replace(&mut self.manifest, std::mem::take(&mut self.next));
-        (self.bytes, self.outdated) = (self.manifest.bytes(), 0);
+        self.bytes = self.manifest.bytes();
+        self.outdated = 0;
         self.checks.lost.take_if(|_| std::mem::take(&mut self.is_repairing));
-        let (now, is_released) = (&self.manifest, |name: &Name| !self.manifest.is_anchored(*name, true));
+        let now = &self.manifest;
+        let is_released = |name: &Name| !self.manifest.is_anchored(*name, true);
         let released = || earlier.anchors.iter().filter(|anchor| is_released(&anchor.name));
         let mut copies =
             released().map(|one| (one.log_start, one.copied_at)).chain([(earlier.log_start, earlier.copied_at)]);

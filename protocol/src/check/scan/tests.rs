@@ -26,7 +26,8 @@ fn header() -> BatchHeader {
 
 /// Records with these deltas of timestamp and offset.
 fn records(deltas: &[(i64, i32)], size: usize) -> Vec<u8> {
-    let (mut out, value) = (Vec::new(), vec![0; size]);
+    let mut out = Vec::new();
+    let value = vec![0; size];
     let fields = RecordFields { key: None, value: Some(&value[..]), headers: std::iter::once((&b"h"[..], None)) };
     deltas.iter().for_each(|(time, offset)| fields.put(&mut out, *time, *offset));
     out
@@ -45,9 +46,11 @@ fn job(header: BatchHeader, codec: Codec, payload: &[u8], limits: BatchLimits) -
 
 #[test]
 fn a_contradiction_is_repaired_or_refused() {
-    let (invalid, late) = (Some(ErrorCode::InvalidRecord), Some(ErrorCode::InvalidTimestamp));
+    let invalid = Some(ErrorCode::InvalidRecord);
+    let late = Some(ErrorCode::InvalidTimestamp);
     for (codec, size) in CODECS.into_iter().flat_map(|codec| [(codec, 1), (codec, 100_000)]) {
-        let (plain, of) = (records(&GOOD, size), |deltas: &[(i64, i32)]| packed(codec, &records(deltas, size)));
+        let plain = records(&GOOD, size);
+        let of = |deltas: &[(i64, i32)]| packed(codec, &records(deltas, size));
         let good = of(&GOOD);
         let cases = [
             (header(), good.clone(), None),
@@ -100,7 +103,8 @@ fn only_large_records_need_a_worker_and_none_needs_its_size_in_memory() {
 
 #[test]
 fn the_optional_fields_of_lz4_are_read_and_checked() {
-    let (plain, header) = (records(&GOOD, 500), BatchHeader { attributes: Codec::Lz4 as i16, ..header() });
+    let plain = records(&GOOD, 500);
+    let header = BatchHeader { attributes: Codec::Lz4 as i16, ..header() };
     let frame = FrameInfo::new().block_size(BlockSize::Max4MB).block_checksums(true).content_checksum(true);
     let mut encoder = FrameEncoder::with_frame_info(frame.content_size(Some(plain.len() as u64)), Vec::new());
     encoder.write_all(&plain).unwrap();
@@ -115,7 +119,8 @@ fn the_optional_fields_of_lz4_are_read_and_checked() {
 
 #[test]
 fn a_split_record_is_judged_like_a_whole_one() {
-    let (good, header) = (records(&GOOD[..1], 2), BatchHeader { records: 1, ..header() });
+    let good = records(&GOOD[..1], 2);
+    let header = BatchHeader { records: 1, ..header() };
     for (at, byte) in (0..good.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
         let mut plain = good.clone();
         plain[at] = byte;

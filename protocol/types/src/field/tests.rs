@@ -35,7 +35,8 @@ fn read(bytes: &[u8]) -> Result<Message, FieldError> {
 
 #[test]
 fn fields_have_the_listed_order_and_each_error_names_its_field() {
-    let (named, bytes) = (|ids| Message::Named { ids, label: Some("a".to_owned()) }, [1, 1, 1, b'a', 2, 0, 3, 0, 4]);
+    let named = |ids| Message::Named { ids, label: Some("a".to_owned()) };
+    let bytes = [1, 1, 1, b'a', 2, 0, 3, 0, 4];
     assert_eq!((written(&named(vec![3, 4, 5])), read(&bytes)), (bytes.to_vec(), Ok(named(vec![3, 4]))));
     assert!((0..bytes.len()).all(|length| matches!(read(&bytes[..length]), Err(Truncated(_)))));
     assert_eq!((read(&[3]), read(&[2, 0])), (Err(Kind("message", 3)), Err(Trailing(1))));

@@ -75,7 +75,8 @@ fn a_crash_during_the_recovery_of_a_swap_loses_nothing() {
 
 #[test]
 fn a_swap_is_finished_at_any_point_although_its_note_is_corrupt() {
-    let (note, mut corrupted) = (std::path::Path::new(super::rig::DIR).join("exchange"), 0);
+    let note = std::path::Path::new(super::rig::DIR).join("exchange");
+    let mut corrupted = 0;
     for changes in 0..80 {
         let mut rig = prepared(changes);
         rig.disk.set_power_off_after(Some(changes));
@@ -91,7 +92,8 @@ fn a_swap_is_finished_at_any_point_although_its_note_is_corrupt() {
 
 #[test]
 fn a_swap_loses_nothing_at_any_point_although_its_note_is_lost() {
-    let (note, mut lost) = (std::path::Path::new(super::rig::DIR).join("exchange"), 0);
+    let note = std::path::Path::new(super::rig::DIR).join("exchange");
+    let mut lost = 0;
     for changes in 0..80 {
         let mut rig = prepared(changes);
         let before = rig.shape();
@@ -115,7 +117,8 @@ fn a_reopening_finishes_a_swap_whose_note_is_lost() {
     rig.disk.inject(Fault::new(Operation::Rename, 1).on(".index"));
     rig.pass();
     rig.disk.remove_file(&std::path::Path::new(super::rig::DIR).join("exchange")).unwrap();
-    let (mut stored, tp) = (HardState::default(), rig.log.partition());
+    let mut stored = HardState::default();
+    let tp = rig.log.partition();
     stored.apply(&Record::Vote { tp, epoch: 1, voted_for: None });
     stored.apply(&Record::Epoch { tp, epoch: 1, start: 0 });
     stored.apply(&Record::Compacted { tp, state: rig.known.compacted });

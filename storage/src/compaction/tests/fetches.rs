@@ -25,7 +25,8 @@ fn batches(slice: &Slice) -> Vec<(Offset, i32)> {
 
 /// Whether a fetch from offset 0 sends the bytes that it has read, without a copy.
 fn is_mapped(rig: &Rig) -> bool {
-    let (view, end) = (rig.log.view(), rig.log.log_end());
+    let view = rig.log.view();
+    let end = rig.log.log_end();
     let read = view.read(0, end, 4 << 20, true).unwrap();
     let bytes = read.bytes.clone();
     !bytes.is_empty() && view.without_empty_runs(read, end).bytes.as_ptr() == bytes.as_ptr()

@@ -58,9 +58,11 @@ impl Rig {
             compaction: Some(compaction),
             ..LogConfig::default()
         };
-        let (disk, known) = (SimDisk::new(seed, FaultPlan::default()), RecoveryInput::default());
+        let disk = SimDisk::new(seed, FaultPlan::default());
+        let known = RecoveryInput::default();
         let log = open(&disk, config, &known, 1_000_000);
-        let (history, removal_limit) = (Vec::new(), Offset::MAX);
+        let history = Vec::new();
+        let removal_limit = Offset::MAX;
         Self { disk, log, known, wall: 1_000_000, epoch: 1, codec: Codec::None, removal_limit, history }
     }
 
@@ -100,7 +102,8 @@ impl Rig {
     }
 
     pub(super) fn end_transaction(&mut self, id: ProducerId, outcome: TransactionOutcome) {
-        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 5, decided_at: None };
         self.append_batch(&marker_batch(&marker, self.wall).unwrap());
     }
@@ -172,7 +175,8 @@ impl Rig {
 
     /// Returns the log as the next process finds it after a crash. The offline check must find no corruption in it.
     pub(super) fn crashed(&self, kind: CrashKind) -> Self {
-        let (disk, config) = (self.disk.crash(kind), self.log.config().clone());
+        let disk = self.disk.crash(kind);
+        let config = self.log.config().clone();
         let known = RecoveryInput { clean: kind == CrashKind::Process, ..self.known.clone() };
         let copy: Arc<dyn Disk> = Arc::new(disk.crash(CrashKind::Process));
         let check = check_log(&copy, Path::new(DIR), partition(), &config, &known, self.now()).unwrap();
@@ -200,7 +204,8 @@ impl Rig {
 
     /// All batches that the log holds now, including fillers.
     pub(super) fn batches(&self) -> Vec<Bytes> {
-        let (view, mut batches) = (self.log.view(), Vec::new());
+        let view = self.log.view();
+        let mut batches = Vec::new();
         let mut at = view.log_start();
         while at < view.log_end() {
             let slice = view.read(at, Offset::MAX, 1 << 20, true).unwrap();
@@ -231,8 +236,10 @@ impl Rig {
 
     /// Reads the log as a `read_committed` consumer does that advances only past batches with records.
     pub(super) fn consume(&self) -> Vec<Seen> {
-        let (view, mut seen) = (self.log.view(), Vec::new());
-        let (mut at, end) = (view.log_start(), view.last_stable_offset());
+        let view = self.log.view();
+        let mut seen = Vec::new();
+        let mut at = view.log_start();
+        let end = view.last_stable_offset();
         while at < end {
             let (slice, mut aborted) = view.read_committed(at, end, 200, true).unwrap();
             if let Some(job) = slice.cold {
@@ -242,7 +249,8 @@ impl Rig {
             let slice = view.without_empty_runs(slice, end);
             let counts: Vec<_> = Walk::new(&slice.bytes).map(|walked| walked.header.records).collect();
             assert!(!counts.windows(2).any(|pair| pair == [0, 0]), "two empty batches in a row in {}", self.shape());
-            let (from, mut skipped) = (at, BTreeSet::new());
+            let from = at;
+            let mut skipped = BTreeSet::new();
             for walked in Walk::new(&slice.bytes).filter(|walked| walked.header.records > 0) {
                 let header = walked.header;
                 let begun = aborted.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
@@ -261,8 +269,10 @@ impl Rig {
 
     /// The records below the last stable offset that a consumer would get if nothing were compacted.
     fn committed(&self) -> Vec<Seen> {
-        let (start, end) = (self.log.log_start(), self.log.view().last_stable_offset());
-        let (mut outcomes, mut all) = (BTreeMap::new(), Vec::new());
+        let start = self.log.log_start();
+        let end = self.log.view().last_stable_offset();
+        let mut outcomes = BTreeMap::new();
+        let mut all = Vec::new();
         for (batch, header) in self.history.iter().rev().zip(self.headers().rev()) {
             if header.is_control() {
                 outcomes.insert(header.producer_id, MarkerRecord::parse(&batch[HEADER_LEN..]).unwrap().outcome);
@@ -279,7 +289,8 @@ impl Rig {
     /// Asserts that a consumer gets only committed records, and the last value of each key (invariant I30).
     pub(super) fn check(&self) {
         assert_eq!(self.log.log_end(), self.headers().next_back().map_or(0, |last| last.last_offset() + 1));
-        let (seen, committed) = (self.consume(), self.committed());
+        let seen = self.consume();
+        let committed = self.committed();
         assert!(seen.iter().all(|record| committed.binary_search(record).is_ok()), "{seen:?} in {}", self.shape());
         assert!(seen.is_sorted_by(|a, b| a.0 < b.0));
         let table = |records: Vec<Seen>| {
@@ -296,7 +307,8 @@ impl Rig {
 }
 
 fn open(disk: &SimDisk, config: LogConfig, known: &RecoveryInput, wall: Timestamp) -> Log {
-    let (disk, now): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), Now { instant: Instant::default(), wall });
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    let now = Now { instant: Instant::default(), wall };
     let (log, recovery) = Log::open(&disk, Path::new(DIR), partition(), config, known, now).unwrap();
     assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");
     log

@@ -49,7 +49,8 @@ fn disturb(rig: &mut Rig, random: &mut Random) {
 }
 
 fn walk(seed: u64) {
-    let (mut rig, mut random) = (Rig::new(seed), Random::new(seed));
+    let mut rig = Rig::new(seed);
+    let mut random = Random::new(seed);
     rig.configure(|_, compaction| compaction.map_bytes = [96, 1 << 20][random.below(2)]);
     for _ in 0..12 {
         (0..10).for_each(|_| disturb(&mut rig, &mut random));
@@ -73,7 +74,8 @@ fn walk(seed: u64) {
         rig.pass();
     }
     rig.check();
-    let (shape, seen) = (rig.shape(), rig.consume());
+    let shape = rig.shape();
+    let seen = rig.consume();
     let keys: BTreeSet<_> =
         seen.iter().filter(|record| record.3.is_some()).filter_map(|record| record.2.clone()).collect();
     assert!(keys.len() == seen.len() && !shape.contains("header") && !rig.is_due(), "{shape}");

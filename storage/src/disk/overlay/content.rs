@@ -27,8 +27,10 @@ struct Patch {
 impl Patch {
     /// Clips this patch, which begins at position `start`, to `range`. Returns the new start and the clipped patch.
     fn part(&self, start: u64, range: &Range<u64>) -> (u64, Self) {
-        let (from, to) = (start.max(range.start), (start + self.len).min(range.end));
-        let (skip, len) = (from - start, to - from);
+        let from = start.max(range.start);
+        let to = (start + self.len).min(range.end);
+        let skip = from - start;
+        let len = to - from;
         let bytes = self.bytes.as_ref().map(|bytes| bytes.slice(skip as usize..(skip + len) as usize));
         (from, Self { len, bytes })
     }

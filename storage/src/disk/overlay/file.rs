@@ -81,7 +81,8 @@ impl File for OverlayFile {
     fn zero(&self, range: Range<u64>) -> Result<(), DiskError> {
         let mut content = self.content.lock();
         if range.end > content.len() || range.start > range.end {
-            let (pos, len) = (range.start, range.end.saturating_sub(range.start));
+            let pos = range.start;
+            let len = range.end.saturating_sub(range.start);
             return Err(DiskError::OutOfRange { path: self.path.clone(), pos, len, file_len: content.len() });
         }
         content.write(range, None);
@@ -102,7 +103,8 @@ impl File for OverlayFile {
         match &self.base {
             Some(base) if content.is_base(&range) && range.end <= base.len() => base.warm(range),
             _ if range.end > content.len() => {
-                let (pos, len) = (range.start, range.end.saturating_sub(range.start));
+                let pos = range.start;
+                let len = range.end.saturating_sub(range.start);
                 Err(DiskError::OutOfRange { path: self.path.clone(), pos, len, file_len: content.len() })
             }
             _ => Ok(()),

@@ -64,7 +64,9 @@ fn unflushed_pages_are_lost_kept_and_torn() {
         let pages: Vec<_> = bytes.chunks(4096).map(|page| (page.contains(&1), page.contains(&2))).collect();
         outcomes.insert(pages);
     }
-    let (old, new, torn) = ((true, false), (false, true), (true, true));
+    let old = (true, false);
+    let new = (false, true);
+    let torn = (true, true);
     for seen in [[old, old], [new, new], [old, new], [new, old], [torn, old], [old, torn], [torn, torn]] {
         assert!(outcomes.contains(&seen[..]), "{seen:?} never happened");
     }
@@ -199,7 +201,8 @@ fn a_failed_write_back_fails_the_next_flush_of_every_dirty_file() {
 #[test]
 fn faults_count_calls_on_matching_paths() {
     let disk = disk(1);
-    let (a, b) = (durable_file(&disk, "a", 100, 1), durable_file(&disk, "b", 100, 1));
+    let a = durable_file(&disk, "a", 100, 1);
+    let b = durable_file(&disk, "b", 100, 1);
     disk.inject(Fault::new(Operation::Write, 2).on("b"));
     disk.inject(Fault::new(Operation::Allocate, 1).full());
     a.write_at(0, &[b"x"]).unwrap();

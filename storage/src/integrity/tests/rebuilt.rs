@@ -45,7 +45,8 @@ fn run(rebuild: &mut Rebuild, borrowed: &Bytes) -> RebuildStep {
 /// The offsets of the log's batches, each with its number of records.
 fn layout(log: &Log) -> Vec<(Offset, Offset, i32)> {
     let view = log.view();
-    let (mut next, mut batches) = (view.first_kept(), Vec::new());
+    let mut next = view.first_kept();
+    let mut batches = Vec::new();
     while next < view.log_end() {
         let header = BatchHeader::parse(&view.read_kept(next, view.log_end(), 1, true).unwrap().bytes).unwrap();
         next = header.last_offset() + 1;
@@ -103,7 +104,9 @@ fn a_filler_with_a_corrupt_base_offset_hides_no_record() {
 
 /// This log has copied an abort marker without the records of its transaction, and then borrows these records.
 fn borrowed_records_of_an_aborted_transaction_are_listed() {
-    let (producer, outcome, flow) = (Producer { id: 7, epoch: 0 }, TransactionOutcome::Abort, TransactionFlow::V1);
+    let producer = Producer { id: 7, epoch: 0 };
+    let outcome = TransactionOutcome::Abort;
+    let flow = TransactionFlow::V1;
     let marker =
         marker_batch(&Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None }, WALL).unwrap();
     let before = (1..7).map(|n| batch(2 * n, 0));

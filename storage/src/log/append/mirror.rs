@@ -53,7 +53,9 @@ impl Log {
 
     /// The number of `pieces` that fit into the active segment.
     fn count_fitting(&self, pieces: &[Piece<'_>]) -> usize {
-        let (base, mut used, limit) = (self.active.base(), self.active.used(), self.config.segment_limit());
+        let base = self.active.base();
+        let mut used = self.active.used();
+        let limit = self.config.segment_limit();
         let fits = |(header, _): &&Piece<'_>| {
             used += header.size() as u64;
             used <= limit && header.last_offset() - base <= MAX_SPAN
@@ -64,7 +66,9 @@ impl Log {
 
 /// Returns the batches and fillers for the offsets `due..upto`.
 fn pieces(batches: &[u8], mut due: Offset, upto: Offset, epoch: LeaderEpoch) -> Result<Vec<Piece<'_>>, AppendError> {
-    let (mut pieces, mut walk, mut size) = (Vec::new(), Walk::new(batches).peekable(), 0);
+    let mut pieces = Vec::new();
+    let mut walk = Walk::new(batches).peekable();
+    let mut size = 0;
     let reach = due.saturating_add(MAX_FILLED);
     while due < upto.min(reach) {
         let piece = if let Some(one) = walk.next_if(|one| one.header.base_offset <= due) {

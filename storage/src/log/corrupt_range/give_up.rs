@@ -41,7 +41,8 @@ impl CorruptRangeJob {
     /// Begins a segment with the batch that holds the first offset of the log, and returns whether that batch is
     /// intact. The next recovery removes the segment with the corrupt range.
     pub(super) fn pass_deleted(&self) -> Result<bool, DiskError> {
-        let (bytes, start) = (self.rest_of(self.corrupt_range.place)?, self.corrupt_range.known.local_start());
+        let bytes = self.rest_of(self.corrupt_range.place)?;
+        let start = self.corrupt_range.known.local_start();
         let runs = salvage(&bytes, self.corrupt_range.next, &self.corrupt_range.known);
         let Some(run) = runs.iter().find(|run| (run.offsets.start..=run.offsets.end).contains(&start)) else {
             return Ok(false);
@@ -62,12 +63,16 @@ impl CorruptRangeJob {
         let runs =
             salvage(&bytes, first, &self.corrupt_range.known).into_iter().filter(|run| run.offsets.end <= following);
         let end = following.min(self.corrupt_range.flushed());
-        let (mut parts, mut lost, mut open) = (Vec::new(), Vec::new(), self.open_transactions.clone());
-        let (mut next, mut at) = (first, 0);
+        let mut parts = Vec::new();
+        let mut lost = Vec::new();
+        let mut open = self.open_transactions.clone();
+        let mut next = first;
+        let mut at = 0;
         for (offsets, positions) in runs.map(|run| (run.offsets, run.positions)).chain([(end..end, 0..0)]) {
             if next < offsets.start {
                 if !open.is_empty() && !is_one_data_batch(&bytes[at..], &(next..offsets.start)) {
-                    let (partition, to) = (self.home.partition, offsets.start);
+                    let partition = self.home.partition;
+                    let to = offsets.start;
                     tracing::error!(%partition, from = next, to, "these corrupt records may end a transaction, so they are not given up; restore the segment from a copy");
                     return Ok(None);
                 }
@@ -83,14 +88,16 @@ impl CorruptRangeJob {
                 };
             }
             parts.push(run);
-            (next, at) = (next.max(offsets.end), positions.end);
+            next = next.max(offsets.end);
+            at = positions.end;
         }
         Ok(Some(Replacement { parts, lost, has_old_header: bytes.len() >= HEADER_LEN }))
     }
 
     /// Moves the [`Replacement`] into a new segment. Returns `false`, and changes nothing, if there is none.
     pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<bool, DiskError> {
-        let (first, (base, position)) = (self.corrupt_range.next, self.corrupt_range.place);
+        let first = self.corrupt_range.next;
+        let (base, position) = self.corrupt_range.place;
         let Some(Replacement { parts, lost, has_old_header }) = self.replacement(files)? else { return Ok(false) };
         for Range { start: from, end: to } in lost.iter().cloned() {
             tracing::error!(partition = %self.home.partition, from, to, "corrupt records are lost: no other replica has them");
@@ -120,7 +127,9 @@ impl CorruptRangeJob {
 
     /// Durably creates or replaces the segment `base`.
     fn write_segment(&self, base: Offset, parts: &[Bytes]) -> Result<(), DiskError> {
-        let (disk, dir, path) = (&*self.home.disk, &self.home.dir, self.path(base));
+        let disk = &*self.home.disk;
+        let dir = &self.home.dir;
+        let path = self.path(base);
         disk.create_dir(dir)?;
         disk.remove_if_there(&dir.join(file_name(base, FileKind::Index)))?;
         write_durably(disk, &path.with_extension("log.tmp"), &path, parts)?;
@@ -157,7 +166,8 @@ impl CorruptRangeJob {
 
     /// Sets aside every intact batch from the corrupt range on.
     pub(super) fn set_aside(&self, files: &BTreeMap<Offset, u64>) -> Result<SetAside, DiskError> {
-        let (mut parts, mut end) = (Vec::new(), self.corrupt_range.flushed());
+        let mut parts = Vec::new();
+        let mut end = self.corrupt_range.flushed();
         for (place, offset) in self.places(files) {
             let bytes = self.rest_of(place)?;
             for run in salvage(&bytes, offset, &self.corrupt_range.known) {

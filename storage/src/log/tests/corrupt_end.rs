@@ -21,7 +21,8 @@ fn a_corrupt_log_ends_at_a_batch_boundary() {
             .expect("appends");
     }
     flush(&mut log);
-    let (file, size) = (log.segments()[0].file().expect("open"), batch.len() as u64);
+    let file = log.segments()[0].file().expect("open");
+    let size = batch.len() as u64;
     // The checksum begins at byte 17 of a batch, and the last offset delta at byte 23.
     file.zero(size + 17..3 * size).expect("zeroed");
     let (log, recovery) =

@@ -103,7 +103,8 @@ fn a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_dam
         |disk, path| disk.open(path, 0)?.truncate(40),
         |disk, path| disk.remove_file(path),
     ];
-    let (leader, follower) = (sim(), sim());
+    let leader = sim();
+    let follower = sim();
     let mut log = open_log(&leader, config());
     let batch = BatchBuilder::new(WALL, Codec::None).producer(7, 0, 0).push(None, Some(b"v")).build().expect("builds");
     log.append(ValidBatches::check(batch, &BatchLimits::default(), WALL).expect("valid"), 1, now(0)).expect("appends");

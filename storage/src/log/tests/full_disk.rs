@@ -40,7 +40,8 @@ impl Rig {
             let batch = BatchBuilder::new(now(second).wall, Codec::None).push(Some(b"key"), Some(&[1; RECORD]));
             log.append(checked(batch), 2, now(0)).expect("appends");
         }
-        let (producer, flow) = (Producer { id: 8, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id: 8, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let batch = BatchBuilder::new(now(20).wall, Codec::None).producer(8, 0, 0).transactional();
         let token = VerificationToken { leader_epoch: 2, log_end: log.log_end(), flow };
         log.append_verified(checked(batch.push(Some(b"key"), None)), Some(token), 2, now(0)).expect("appends");
@@ -49,7 +50,8 @@ impl Rig {
         log.append_marker(marker, 2, now(20)).expect("appends");
         flush(log);
         log.view().set_high_watermark(23);
-        (rig.known.flushed, rig.known.epochs) = (Some(23), vec![(1, 0), (2, 1)]);
+        rig.known.flushed = Some(23);
+        rig.known.epochs = vec![(1, 0), (2, 1)];
         rig.guarded.fill();
         rig
     }
@@ -94,7 +96,8 @@ impl Rig {
 
     /// Checks the offsets, the epoch, the producer and the aborted transaction.
     fn check(&mut self, start: Offset) {
-        let (view, log) = (self.log.view(), &mut self.log);
+        let view = self.log.view();
+        let log = &mut self.log;
         assert_eq!((log.log_start(), log.log_end(), log.latest_epoch()), (start, 23, 2));
         let mut at = start;
         while at < 23 {

@@ -220,7 +220,8 @@ fn the_last_stable_offset_is_unknown_while_the_store_may_have_the_first_remainin
     for _ in 0..8 {
         verified(&mut log, (7, 0));
     }
-    let (view, local_start) = (log.view(), log.sealed_end());
+    let view = log.view();
+    let local_start = log.sealed_end();
     view.set_high_watermark(8);
     log.raise_start(1, now(0).instant);
     let overtaken = log.pass_deleted_batches().expect("all records are local");
@@ -322,7 +323,9 @@ fn the_check_reports_an_index_file_with_wrong_aborted_transactions() {
         assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
     }
     finish(&mut log);
-    let (disk, dir, name): (Arc<dyn Disk>, _, _) = (Arc::new(sim), Path::new(DIR), "00000000000000000000.index");
+    let disk: Arc<dyn Disk> = Arc::new(sim);
+    let dir = Path::new(DIR);
+    let name = "00000000000000000000.index";
     let findings = || {
         let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(disk.clone()));
         let known = RecoveryInput { flushed: Some(6), clean: true, ..RecoveryInput::default() };
@@ -411,7 +414,8 @@ fn a_corrupt_index_of_aborts_is_rebuilt_by_a_reopening() {
         assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
     }
     finish(&mut log);
-    let (view, segment) = (log.view(), log.segments()[0].clone());
+    let view = log.view();
+    let segment = log.segments()[0].clone();
     let all = view.load_aborted(0..40).expect("intact");
     let changed = segment.content().read().aborted().with_flipped_bit();
     segment.content().write().set_aborted(changed);

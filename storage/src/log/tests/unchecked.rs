@@ -14,7 +14,8 @@ fn opened(offset: u64, position: u64) -> (Log, Recovery) {
         log.append(batch, 1, now(0)).unwrap();
     }
     flush(&mut log);
-    let (size, disk) = (log.size_bytes() / BATCHES as u64, disk.crash(CrashKind::Process));
+    let size = log.size_bytes() / BATCHES as u64;
+    let disk = disk.crash(CrashKind::Process);
     disk.flip_bit(&Path::new(DIR).join(names(&disk).last().unwrap()), offset * size + position, 0).unwrap();
     let known = RecoveryInput {
         flushed: Some(BATCHES),

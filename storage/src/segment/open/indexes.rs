@@ -33,7 +33,8 @@ impl Indexes {
         let limit = self.limit?;
         self.remove(segment);
         if let Some(bytes) = content.index().map(Index::memory).filter(|bytes| *bytes > SMALL) {
-            let (spacing, address) = (content.used() / bytes as u64, Arc::as_ptr(segment).addr());
+            let spacing = content.used() / bytes as u64;
+            let address = Arc::as_ptr(segment).addr();
             self.spacings.insert(address, spacing);
             self.by_spacing.insert((spacing, address), (Arc::downgrade(segment), bytes));
             self.bytes += bytes;
@@ -57,7 +58,8 @@ impl Segment {
 
     /// Counts the index, and makes room for it. The caller must not hold the lock of the content.
     pub(crate) fn count_index(self: &Arc<Self>) {
-        let (indexes, own) = (&self.pool.inner.indexes, self.content.read());
+        let indexes = &self.pool.inner.indexes;
+        let own = self.content.read();
         let mut densest = indexes.lock().count(self, &own);
         drop(own);
         while let Some(segment) = densest.take() {

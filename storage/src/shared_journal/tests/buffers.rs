@@ -12,7 +12,8 @@ fn end_after_kill(rig: &Rig) -> Offset {
 #[test]
 fn small_appends_share_a_write_although_a_reader_follows_them() {
     let mut rig = Rig::new(1);
-    let (before, log) = (rig.disk.calls(Operation::Write), &mut rig.logs[0]);
+    let before = rig.disk.calls(Operation::Write);
+    let log = &mut rig.logs[0];
     for offset in 1..=40 {
         log.append(valid(10, WALL), 1, now(0)).unwrap();
         assert_eq!(log.view().read(offset, offset + 1, 1, true).unwrap().next, offset + 1);
@@ -81,7 +82,8 @@ fn a_buffer_that_cannot_be_written_is_still_read() {
 
 #[test]
 fn only_a_busy_broker_buffers() {
-    let (buffers, mut at) = (WriteBuffers::new(BufferOptions::within(1 << 20)), Instant::ZERO);
+    let buffers = WriteBuffers::new(BufferOptions::within(1 << 20));
+    let mut at = Instant::ZERO;
     for (spacing, expected) in [(1_000, false), (100, true), (1_000, false)] {
         let mut is_busy = !expected;
         for _ in 0..3_000 {

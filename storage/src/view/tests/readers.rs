@@ -60,7 +60,8 @@ fn text(search: Result<ByTime, ReadError>) -> Option<Bytes> {
 
 /// Returns a log that was just opened, and the position of the batch [`HIT`]. That batch begins the epoch 3.
 fn reopened(disk: &SimDisk) -> (Log, u64) {
-    let (mut log, mut position) = (open(disk, &RecoveryInput::default(), Now::default()), 0);
+    let mut log = open(disk, &RecoveryInput::default(), Now::default());
+    let mut position = 0;
     for base in (0..END).step_by(2) {
         let builder = BatchBuilder::new(1_000 + base, Codec::None).producer(7, 0, base as i32);
         let batch = builder.push(None, Some(b"one")).push(None, Some(b"two")).build().expect("builds");
@@ -84,8 +85,10 @@ fn every_reader_refuses_and_reports_every_damage() {
     for (name, read) in READERS {
         for (damage, at, bit) in DAMAGE {
             let disk = SimDisk::new(3, FaultPlan::default());
-            let ((log, position), wakes) = (reopened(&disk), Arc::new(AtomicUsize::new(0)));
-            let (view, counted) = (log.view(), Arc::clone(&wakes));
+            let (log, position) = reopened(&disk);
+            let wakes = Arc::new(AtomicUsize::new(0));
+            let view = log.view();
+            let counted = Arc::clone(&wakes);
             view.on_suspect(move || {
                 counted.fetch_add(1, Ordering::Relaxed);
             });

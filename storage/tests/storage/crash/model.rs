@@ -39,7 +39,8 @@ impl Model {
 
     /// Checks a log that was opened after a crash, and then updates the model to the recovered contents.
     pub(crate) fn check_recovered(&mut self, log: &Log, known: &RecoveryInput) -> Result<(), String> {
-        let (start, end) = (log.log_start(), log.log_end());
+        let start = log.log_start();
+        let end = log.log_end();
         if end < self.flushed {
             return Err(format!("the log ends at {end}, {} was flushed", self.flushed));
         }
@@ -70,7 +71,8 @@ impl Model {
 
     /// Checks an open log.
     pub(crate) fn check(&self, log: &Log) -> Result<(), String> {
-        let (start, end) = (log.log_start(), log.log_end());
+        let start = log.log_start();
+        let end = log.log_end();
         if (start, end) != (self.start, self.end()) {
             return Err(format!("the log is [{start}, {end}), due is [{}, {})", self.start, self.end()));
         }
@@ -88,7 +90,8 @@ impl Model {
     }
 
     fn check_epochs(&self, log: &Log, known: &RecoveryInput) -> Result<(), String> {
-        let (cache, end) = (log.epoch_cache(), log.log_end());
+        let cache = log.epoch_cache();
+        let end = log.log_end();
         let of_batches = |entry: &(LeaderEpoch, Offset)| {
             self.batches.iter().any(|batch| batch.epoch == entry.0 && batch.base == entry.1)
         };
@@ -131,7 +134,8 @@ impl Model {
 /// All batches of the log, read in small pieces.
 fn read_all(log: &Log) -> Result<Bytes, String> {
     let view = log.view();
-    let (mut from, end) = (view.log_start(), view.log_end());
+    let mut from = view.log_start();
+    let end = view.log_end();
     let mut all = BytesMut::new();
     while from < end {
         let slice = view.read(from, end, 3000, true).map_err(|error| format!("read at {from}: {error}"))?;

@@ -49,7 +49,8 @@ impl WalModel {
                         known.epochs.retain(|entry| entry.0 <= *epoch && entry.1 <= *to);
                     }
                     known.flushed = known.flushed.map(|flushed| flushed.min(*to));
-                    (known.suspect, known.truncating) = (false, None);
+                    known.suspect = false;
+                    known.truncating = None;
                 }
                 wal::Record::Truncating { to, epoch, .. } => {
                     if !ignore_truncations {

@@ -231,7 +231,8 @@ impl World {
         let inside = self.model.batches.iter().filter(|batch| batch.base >= base);
         let used: u64 = inside.map(|batch| batch.bytes.len() as u64).sum();
         let whole = self.model.flushed == self.model.end() && self.model.attempt.is_none();
-        let (end, epoch) = (self.model.end(), self.model.batches.last().map_or(0, |batch| batch.epoch));
+        let end = self.model.end();
+        let epoch = self.model.batches.last().map_or(0, |batch| batch.epoch);
         let shape = Shape { records: 2, value_len: 30, fill: 99, producer: None };
         let (offset, epoch) = if self.chance.one_in(2) { (end, epoch - 1) } else { (end + 3, epoch) };
         let stale = stored(&produced(shape, WALL), shape, offset, epoch);

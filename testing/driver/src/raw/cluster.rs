@@ -264,7 +264,8 @@ fn by_leader(response: &MetadataResponse) -> Option<Vec<Led>> {
 }
 
 fn address(broker: &MetadataResponseBroker) -> String {
-    let (host, port) = (broker.host.as_str(), broker.port);
+    let host = broker.host.as_str();
+    let port = broker.port;
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

@@ -39,7 +39,8 @@ impl Copier {
     /// The command line that starts this copier, without the program.
     pub(super) fn arguments(&self) -> Vec<String> {
         let protocol = self.protocol.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
-        let (number, timeout) = (self.number.to_string(), self.timeout.as_secs_f64().to_string());
+        let number = self.number.to_string();
+        let timeout = self.timeout.as_secs_f64().to_string();
         let always = ["copier", &self.bootstrap, &self.input, &self.output, &number, &protocol, &timeout];
         let file = self.client_config.iter().map(|file| format!("--client-config={}", file.display()));
         always.into_iter().chain(self.table.as_deref()).map(str::to_owned).chain(file).collect()
@@ -64,13 +65,17 @@ pub fn run_copier(options: &Copier) -> Result<(), BenchError> {
 async fn copy(options: &Copier) -> Result<(), ClientError> {
     let name = format!("{}-copier-{}", options.input, options.number);
     let mut transactions = TransactionConfig::new(&name);
-    (transactions.timeout, transactions.force_v1) = (options.timeout, options.number % 2 == 1);
+    transactions.timeout = options.timeout;
+    transactions.force_v1 = options.number % 2 == 1;
     let mut producer = secure(ProducerConfig::new(&options.bootstrap)).connect_lazy_transactional(transactions)?;
     producer.init().await?;
     let mut config = ConsumerConfig::new(&options.bootstrap);
-    (config.group_id, config.auto_commit) = (Some(format!("{}-copiers", options.input)), false);
-    (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
-    (config.session_timeout, config.heartbeat_interval) = (Duration::from_secs(10), Duration::from_millis(500));
+    config.group_id = Some(format!("{}-copiers", options.input));
+    config.auto_commit = false;
+    config.offset_reset = OffsetReset::Earliest;
+    config.isolation = Isolation::ReadCommitted;
+    config.session_timeout = Duration::from_secs(10);
+    config.heartbeat_interval = Duration::from_millis(500);
     config.max_poll_records = 5_000;
     // A static member gets its partitions back without waiting for the session of its killed predecessor. In the
     // consumer protocol, that predecessor would block the instance id instead.

@@ -27,7 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Writes `rate` records per second during the run. A record that is not acknowledged ends the run.
 pub(super) async fn feed(stage: Stage, rate: u64, progress: Arc<Progress>) -> Result<(), BenchError> {
     let producer = secure(ProducerConfig::new(&stage.bootstrap)).connect_lazy()?;
-    let (empty, window) = (ProducerRecord::to(stage.topic.as_str()), progress.tally.window);
+    let empty = ProducerRecord::to(stage.topic.as_str());
+    let window = progress.tally.window;
     let mut deliveries = VecDeque::<Delivery>::new();
     for number in 0..(window.seconds() * rate as f64) as u64 {
         let due = window.start + (number as f64 / rate as f64 * 1e9) as u64;
@@ -57,13 +58,17 @@ pub(super) async fn verify(
     progress: Arc<Progress>,
 ) -> Result<Outcome, BenchError> {
     let mut config = ConsumerConfig::new(&bootstrap);
-    (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
+    config.offset_reset = OffsetReset::Earliest;
+    config.isolation = Isolation::ReadCommitted;
     let consumer = secure(config).connect_lazy()?;
     consumer.assign(&partitions)?;
-    let (mut ledger, mut outcome, mut last) = (Ledger::default(), Outcome::default(), None);
+    let mut ledger = Ledger::default();
+    let mut outcome = Outcome::default();
+    let mut last = None;
     loop {
         for record in consumer.poll(Duration::from_millis(200)).await? {
-            let (now, sent) = (now_ns(), progress.sent.load(Ordering::SeqCst));
+            let now = now_ns();
+            let sent = progress.sent.load(Ordering::SeqCst);
             match ledger.enter(record.value.as_deref().unwrap_or_default(), sent) {
                 Ok(written) => outcome.latency("input to committed output", now.saturating_sub(written)),
                 Err(fault) => outcome.fault(fault, 1),

@@ -18,9 +18,11 @@ pub(super) fn disturb(
     mut brokers: Option<&mut dyn Killable>,
 ) -> Result<Outcome, BenchError> {
     let mut random = Random::new(unix_ms().unsigned_abs());
-    let (mut copier_kills, mut broker_kills) = (0u32, 0u32);
+    let mut copier_kills = 0u32;
+    let mut broker_kills = 0u32;
     loop {
-        let (begun, pause) = (now_ns(), options.kill_every / 2 + random.delay_below(options.kill_every));
+        let begun = now_ns();
+        let pause = options.kill_every / 2 + random.delay_below(options.kill_every);
         while since(begun) < pause && now_ns() < until {
             copiers.revive()?;
             std::thread::sleep(POLL.min(pause));

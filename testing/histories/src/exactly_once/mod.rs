@@ -58,7 +58,9 @@ fn copy(
     runtime: &Runtime,
     brokers: Option<&mut dyn Killable>,
 ) -> Result<Measured, BenchError> {
-    let (protocol, timeout, bootstrap) = (options.protocol, options.transaction_timeout, || stage.bootstrap.clone());
+    let protocol = options.protocol;
+    let timeout = options.transaction_timeout;
+    let bootstrap = || stage.bootstrap.clone();
     let copier = |number| Copier {
         bootstrap: bootstrap(),
         client_config: security::settings().file.clone(),
@@ -90,7 +92,8 @@ fn copy(
     outcome.lower_is_better("copiers that ended with an error", f64::from(copiers.failures));
     drop(copiers);
     progress.are_copiers_gone.store(true, Ordering::SeqCst);
-    let (mut ends, mut longest) = (BTreeMap::new(), Duration::ZERO);
+    let mut ends = BTreeMap::new();
+    let mut longest = Duration::ZERO;
     for watcher in watchers {
         let (partition, stable) = join(runtime, watcher)?;
         let wait = Duration::from_nanos(stable.longest_wait);
@@ -111,13 +114,15 @@ fn copy(
 
 /// Waits until all input is in the output, or the output has not grown for a long time.
 fn await_output(progress: &Progress, copiers: &mut Copiers, has_failed: impl Fn() -> bool) -> Result<(), BenchError> {
-    let (mut copied, mut grown_at) = (0, now_ns());
+    let mut copied = 0;
+    let mut grown_at = now_ns();
     while copied < progress.sent.load(Ordering::SeqCst) && since(grown_at) < TIMEOUT && !has_failed() {
         copiers.revive()?;
         std::thread::sleep(POLL);
         let now_copied = progress.copied.load(Ordering::SeqCst);
         if now_copied > copied {
-            (copied, grown_at) = (now_copied, now_ns());
+            copied = now_copied;
+            grown_at = now_ns();
         }
     }
     Ok(())

@@ -66,10 +66,13 @@ pub(super) async fn verify(stage: &Stage, topic: &str, sent: u64) -> Result<Outc
     let latest = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
     // These are the high watermarks, so a transaction that never ends leaves its partition unread.
     let ends = secure(config.clone()).connect_lazy()?.offsets(&latest).await?;
-    (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
+    config.offset_reset = OffsetReset::Earliest;
+    config.isolation = Isolation::ReadCommitted;
     let consumer = secure(config).connect_lazy()?;
     consumer.assign(&partitions)?;
-    let (mut table, mut outcome, begun) = (Table::default(), Outcome::default(), now_ns());
+    let mut table = Table::default();
+    let mut outcome = Outcome::default();
+    let begun = now_ns();
     loop {
         for record in consumer.poll(Duration::from_millis(200)).await? {
             if let Err(fault) = table.enter(record.value.as_deref().unwrap_or_default()) {

@@ -115,7 +115,8 @@ impl<'a> Experiment<'a> {
             recorder: Recorder::create(&history).map_err(written)?,
             stop: AtomicBool::new(false),
         };
-        let (cluster, load) = (Arc::new(Mutex::new(cluster)), Arc::new(load));
+        let cluster = Arc::new(Mutex::new(cluster));
+        let load = Arc::new(load);
         let injector = Injector::new(Arc::clone(&cluster), Arc::clone(&load)).await?;
         let admin = Admin::connect(load.settings()).await?;
         let experiment = Self { options, cluster, load, injector, admin, history };
@@ -159,11 +160,14 @@ impl<'a> Experiment<'a> {
             group.spawn(member(MEMBERS + number, Arc::clone(&self.load)));
         }
         let members = usize::try_from(self.options.members).unwrap_or(0);
-        let (begun, mut known, mut changed) = (Instant::now(), 0, Instant::now());
+        let begun = Instant::now();
+        let mut known = 0;
+        let mut changed = Instant::now();
         loop {
             let assignments = self.load.recorder.rebalances();
             if assignments.len() != known {
-                (known, changed) = (assignments.len(), Instant::now());
+                known = assignments.len();
+                changed = Instant::now();
             }
             if known >= members && changed.elapsed() > JOIN_SETTLED {
                 return Ok(known);

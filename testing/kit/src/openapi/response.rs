@@ -25,7 +25,8 @@ pub(super) fn mismatches(document: &Value, method: &str, target: &str, response:
     let error = format!("#/components/schemas/{}", if is_registry { "ConfluentError" } else { "ErrorBody" });
     let no_route = json!({"responses": {"default": {"content": {media: {"schema": {"$ref": error}}}}}});
     let (template, operation) = operation(document, method, &path(target, is_registry)).unwrap_or((target, &no_route));
-    let (at, responses) = (format!("{method} {template} {status}:"), &operation["responses"]);
+    let at = format!("{method} {template} {status}:");
+    let responses = &operation["responses"];
     let default = responses.get("default").filter(|_| status.starts_with(['4', '5']));
     let Some(declared) = responses.get(status).or(default) else {
         return vec![format!("{at} the status is not declared")];
@@ -82,7 +83,8 @@ fn fits(template: &str, path: &str) -> bool {
             .fold(part.to_ascii_lowercase(), |text, it| text.replace(&format!("%{:x}", u32::from(it)), &it.to_string()))
     };
     let template = template.replace("/keys/", "/keys/{key}").replace("/locks/", "/locks/{key}");
-    let (mut template, mut path) = (template.split('/'), path.split('/'));
+    let mut template = template.split('/');
+    let mut path = path.split('/');
     loop {
         match (template.next(), path.next()) {
             (None, None) | (Some("{key}"), Some(_)) => return true,

@@ -10,7 +10,8 @@ const KEYWORDS: &str = "$ref additionalProperties allOf enum items minimum oneOf
 
 /// Returns the mismatches of `value`, whose place is `at`. References point into `document`.
 pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &str) -> Vec<String> {
-    let (parts, mut found) = (parts(document, schema), Vec::new());
+    let parts = parts(document, schema);
+    let mut found = Vec::new();
     for part in &parts {
         let kind = &part["type"];
         if part.is_null() {

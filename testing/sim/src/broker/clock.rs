@@ -33,7 +33,8 @@ impl Clock {
     #[must_use]
     pub fn moment(&self, instant: Instant) -> Micros {
         let shown = i128::from(instant.as_micros().saturating_sub(self.skipped));
-        let (scaled, rate) = (shown * MILLION, MILLION + i128::from(self.drift));
+        let scaled = shown * MILLION;
+        let rate = MILLION + i128::from(self.drift);
         let mut at = u64::try_from(scaled / rate).unwrap_or(Micros::MAX);
         while self.now(at).instant < instant {
             at += 1;

@@ -33,9 +33,11 @@ impl Process {
             return false;
         }
         let id = ConnectionId(link);
-        let (mut origin, mut tap) = (Origin::plaintext(Arc::from(LISTENER), Arc::from(HOSTS[0])), None);
+        let mut origin = Origin::plaintext(Arc::from(LISTENER), Arc::from(HOSTS[0]));
+        let mut tap = None;
         if let Some(own) = &self.services.security {
-            let (host, nonce) = (port.rng.pick(&HOSTS), std::array::from_fn(|_| port.rng.number().to_be_bytes()[0]));
+            let host = port.rng.pick(&HOSTS);
+            let nonce = std::array::from_fn(|_| port.rng.number().to_be_bytes()[0]);
             origin = Origin { protocol: SecurityProtocol::SaslPlaintext, client_host: host.into(), nonce, ..origin };
             tap = Some(Box::new(Tap::new(host, own)));
         }
@@ -92,7 +94,8 @@ impl Process {
 
     fn step_connection(&mut self, port: &mut Port<'_>, id: ConnectionId, event: ConnectionEvent) {
         let Some(conn) = self.connections.get_mut(&id) else { return };
-        let (now, mut socket) = (port.now, Socket::default());
+        let now = port.now;
+        let mut socket = Socket::default();
         let frame = match &event {
             ConnectionEvent::Frame(frame) if conn.tap.is_some() => Some(frame.clone()),
             _ => None,

@@ -32,7 +32,8 @@ const STORAGE: Address = Address::Metadata;
 impl Process {
     /// Calls a core in the broker's own name.
     pub fn call(&mut self, port: &mut Port<'_>, token: u64, call: Call) {
-        let (now, from) = (port.now, ReplyTo { caller: Caller::Connection(OWN), token });
+        let now = port.now;
+        let from = ReplyTo { caller: Caller::Connection(OWN), token };
         self.services.turn(port, Address::Connection(OWN), |host| send_call(now, from, call, host));
     }
 
@@ -96,7 +97,8 @@ impl Process {
     }
 
     fn deliver(&mut self, port: &mut Port<'_>, message: Message) {
-        let (now, core) = (port.now, message.address());
+        let now = port.now;
+        let core = message.address();
         match message {
             Message::Metadata(input) => {
                 if let MetadataInput::Core(event) = &input {

@@ -176,7 +176,8 @@ impl StorageThreads {
         if self.working.is_none() && !self.jobs.is_empty() {
             let mut job = self.jobs.pop_front();
             self.run_job(port.now, job.take_if(|_| port.rng.chance(50)));
-            (self.working, self.held) = (Some(job), self.take_completed());
+            self.working = Some(job);
+            self.held = self.take_completed();
             port.after_disk_work(Event::JobDone);
         }
         let failed = self.shared.failed();
@@ -190,7 +191,8 @@ impl StorageThreads {
         let Some(Running { work, outcome }) = self.flushing.take() else { return Vec::new() };
         let outcome = outcome.unwrap_or_else(|| self.flush_group(&work));
         port.note(format_args!("flushed {} ok={}", work.len(), outcome.is_ok()));
-        let (mut suspects, mut messages) = (Vec::new(), Vec::new());
+        let mut suspects = Vec::new();
+        let mut messages = Vec::new();
         for (partition, work) in work {
             if outcome.is_err() {
                 port.notices.push(Notice::FlushFailed { partition });

@@ -180,7 +180,9 @@ impl SimHost<'_, '_> {
             Message::Sessions(SessionsEvent::Leader(partition))
                 if let Some(view) = front.directory.partition(partition) =>
             {
-                let (leader, own, in_sync) = (view.leader(), view.leader_epoch(), view.in_sync());
+                let leader = view.leader();
+                let own = view.leader_epoch();
+                let in_sync = view.in_sync();
                 self.port.note(format_args!("{partition} is led by {leader:?}, own {own:?}, {in_sync} in sync"));
             }
             // A copy may have no batch, so its answer acknowledges no offset.
@@ -332,7 +334,8 @@ impl Observer for SimHost<'_, '_> {
             Ok((log, recovery)) => {
                 self.port.note(format_args!("{partition} opened {}..{} {recovery:?}", log.log_start(), log.log_end()));
                 let damaged = recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty();
-                let (end, suffix_lost) = (log.log_end(), recovery.suffix_lost);
+                let end = log.log_end();
+                let suffix_lost = recovery.suffix_lost;
                 self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged });
             }
             Err(failure) => {
@@ -345,7 +348,8 @@ impl Observer for SimHost<'_, '_> {
 
     fn reopened(&mut self, view: Option<&PartitionView>, suffix_lost: bool) {
         let Some(PartitionView { partition, log, .. }) = view else { return };
-        let (partition, end) = (*partition, log.log_end());
+        let partition = *partition;
+        let end = log.log_end();
         self.port.note(format_args!("{partition} opened again, end {end}, suffix_lost={suffix_lost}"));
         self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged: log.is_corrupt() });
     }

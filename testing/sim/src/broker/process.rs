@@ -67,7 +67,9 @@ impl Process {
         metadata: HostedMetadata,
         sessions: Option<HostedSessions>,
     ) -> Self {
-        let (partitions, coordinators, connections) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let partitions = BTreeMap::new();
+        let coordinators = BTreeMap::new();
+        let connections = BTreeMap::new();
         Self {
             number,
             data_dir,
@@ -193,7 +195,8 @@ impl Process {
     /// peer address.
     #[must_use]
     pub fn member(&self, address: PeerAddress) -> Member {
-        let (ReplicaKey { broker, directory }, incarnation) = (self.key(), self.incarnation());
+        let ReplicaKey { broker, directory } = self.key();
+        let incarnation = self.incarnation();
         let founder =
             self.data_dir.identity().joined.as_ref().map_or(DirectoryId(Uuid::nil()), |joined| joined.founder);
         let contact = Contact { broker, directory, incarnation, address };

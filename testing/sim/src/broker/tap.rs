@@ -71,7 +71,8 @@ pub(super) struct Tap {
 
 impl Tap {
     pub(super) fn new(host: &'static str, options: &SecurityOptions) -> Self {
-        let (logins, allows_everyone) = (Logins::new(options.mechanism, options.lifetime_ms), options.allows_everyone);
+        let logins = Logins::new(options.mechanism, options.lifetime_ms);
+        let allows_everyone = options.allows_everyone;
         Self { host, allows_everyone, requests: VecDeque::new(), begun: 0, logins, mute: Mute::default() }
     }
 
@@ -119,7 +120,8 @@ impl Tap {
             return violation("session", "a request has begun that no client has sent".to_owned());
         };
         request.since = Some(current);
-        let (key, user) = (request.key, self.logins.user());
+        let key = request.key;
+        let user = self.logins.user();
         let is_greeting = key == ApiKey::ApiVersions && user.is_none();
         if let Some(why) = self.logins.obstacle(step.now, &step.images[current]).filter(|_| !is_greeting) {
             return violation("session", format!("{key:?} of {user:?} has begun, although {why}"));
@@ -131,9 +133,10 @@ impl Tap {
         let Some(Request { key, header, mut body, since }) = self.requests.pop_front() else {
             return violation("session", "a response has no request".to_owned());
         };
-        let (version, current) = (header.api_version, step.images.len() - 1);
-        let (since, found) =
-            (since.unwrap_or(current), ResponseHeader::decode(&mut bytes, key.response_header_version(version)));
+        let version = header.api_version;
+        let current = step.images.len() - 1;
+        let since = since.unwrap_or(current);
+        let found = ResponseHeader::decode(&mut bytes, key.response_header_version(version));
         if !found.is_ok_and(|found| found.correlation_id == header.correlation_id) {
             return violation("session", format!("the response to {header:?} is out of order"));
         }

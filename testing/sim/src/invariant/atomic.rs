@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn an_excuse_covers_only_its_own_records() {
-        let (mut all, records) = (sent(Told::Ended(Commit)), batches("_ a=1 a=2"));
+        let mut all = sent(Told::Ended(Commit));
+        let records = batches("_ a=1 a=2");
         assert_eq!([all.excuse(&records[1].records), all.excuse(&records[1].records)], [1, 0]);
         assert!(decide(&mut all, 1, Abort) && all.check_final().is_err(), "record 2 is missing");
         assert!(decide(&mut all, 2, Commit) && all.check_final().is_ok());

@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn a_second_binding_is_a_violation() {
-        let (first, second) = (DirectoryId::from_u128(1), DirectoryId::from_u128(2));
+        let first = DirectoryId::from_u128(1);
+        let second = DirectoryId::from_u128(2);
         let mut bindings = Bindings::default();
         assert_eq!(bindings.started(first, "a", BrokerId(1), false), Ok(()));
         assert_eq!(bindings.started(first, "a", BrokerId(1), false), Ok(()), "a restart");

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn the_offsets_cover_every_gap_and_no_older_value() {
-        let (ledger, held) = (ledger("a=1 a= b=1 b=2 b=3"), batches("_ _ _ b=2 b=3"));
+        let ledger = ledger("a=1 a= b=1 b=2 b=3");
+        let held = batches("_ _ _ b=2 b=3");
         let passes = |compared, purged| {
             check_gaps(&ledger, 0, &held, &CompactionState { compared, purged, ..CompactionState::default() }).is_ok()
         };

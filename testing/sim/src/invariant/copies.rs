@@ -57,7 +57,8 @@ impl Copies<'_> {
 /// # Errors
 /// The high watermark is too high.
 pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copies<'_>) -> Result<(), String> {
-    let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
+    let high_watermark = status.high_watermark;
+    let start = status.epoch_start.unwrap_or(0);
     // The high watermark is at most the committed offset or the epoch's start offset, whichever is higher. A resigned
     // leader is exempt, because it no longer tracks the committed offset.
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
@@ -77,7 +78,8 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copie
             continue;
         }
         ghost.passed.insert(*base, (*batch, status.epoch));
-        let (holders, needed) = (copies.of(ghost, status.epoch, *base, batch), copies.needed);
+        let holders = copies.of(ghost, status.epoch, *base, batch);
+        let needed = copies.needed;
         if holders < needed {
             let log = |log: &Mirror| {
                 format!("{}..{}, acknowledged to {}, {:?}", log.start, log.end, log.acknowledged, log.batches.get(base))

@@ -100,9 +100,12 @@ impl Service {
         for ((work, who), results) in &self.results {
             let mut waits: Vec<Micros> = results.iter().map(|(_, wait)| *wait).collect();
             waits.sort_unstable();
-            let (early, last) = (results.iter().filter(|(at, _)| *at < middle).count(), waits.len() - 1);
-            let (late, limit) = (waits.len() - early, work.limit(slowness));
-            let (most, longest) = (waits[last * 9 / 10], waits[last]);
+            let early = results.iter().filter(|(at, _)| *at < middle).count();
+            let last = waits.len() - 1;
+            let late = waits.len() - early;
+            let limit = work.limit(slowness);
+            let most = waits[last * 9 / 10];
+            let longest = waits[last];
             if early == 0 || late == 0 || most > limit || longest > limit + RARE {
                 let [median, most, longest, limit] = [waits[last / 2], most, longest, limit].map(|time| time / 1_000);
                 found.push(format!(

@@ -197,7 +197,8 @@ impl Deliveries {
         if let Some(offset) = state.in_flight.keys().find(|at| is_finished(&before, **at)) {
             return violation("finished", format!("{part} {offset} was finished, and is in flight again"));
         }
-        let (fresh, is_queue) = (InFlight { count: 0, holder: None, hold: None }, own.queue.is_some());
+        let fresh = InFlight { count: 0, holder: None, hold: None };
+        let is_queue = own.queue.is_some();
         let keeps_locks = is_queue && before.leader_epoch > 0 && !self.is_upgrading;
         let ends_locks = state.leader_epoch > before.leader_epoch && !keeps_locks;
         let known = before.in_flight.iter().map(|(offset, old)| (*offset, old));
@@ -277,7 +278,8 @@ impl Deliveries {
         own: &ShareOptions,
         is_undone: bool,
     ) -> Result<(), Violation> {
-        let (part, was_dead) = (facts.part, matches!(old.hold, Some(Hold::Dead { .. })));
+        let part = facts.part;
+        let was_dead = matches!(old.hold, Some(Hold::Dead { .. }));
         if let Some(Hold::Dead { is_rejected }) = new.hold.filter(|_| !was_dead) {
             let finishers = self.stories.get(&(part.clone(), offset)).map_or(&[][..], |story| &story.finishers);
             let rejects = |(member, decision): &(String, _)| {

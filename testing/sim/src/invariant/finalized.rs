@@ -14,7 +14,8 @@ use crate::observed::Violation;
 /// # Errors
 /// The metadata has membership state at level 0, or a broker is below the finalized feature level.
 pub fn check(image: &Image) -> Result<(), Violation> {
-    let (membership, epoch) = (image.membership(), image.epoch());
+    let membership = image.membership();
+    let epoch = image.epoch();
     if !membership.supports(Feature::DynamicMembership) && *membership != Membership::default() {
         return violation("finalized", format!("epoch {epoch} is not finalized, but has {membership:?}"));
     }

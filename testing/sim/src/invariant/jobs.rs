@@ -207,7 +207,9 @@ impl Jobs {
         let mut lines: Vec<_> = job.past.lines.iter().chain(&self.commands).collect();
         lines.sort_by_key(|(at, _)| *at);
         let lines: Vec<String> = lines.iter().map(|(at, line)| format!("{at:>12} {line}")).collect();
-        let (Job { partition, offset, plan, .. }, own, lines) = (job, self.own, lines.join("\n"));
+        let Job { partition, offset, plan, .. } = job;
+        let own = self.own;
+        let lines = lines.join("\n");
         violation(invariant, format!("job {value} at {partition} {offset} {text}\n  {plan:?}\n  {own:?}\n{lines}"))
     }
 
@@ -239,7 +241,8 @@ impl Jobs {
             if !job.past.has_ended && !may_go {
                 lost = Some(*value);
             }
-            (job.past.has_ended, job.past.may_go) = (true, true);
+            job.past.has_ended = true;
+            job.past.may_go = true;
         }
         lost.map_or(Ok(()), |value| self.blame(value, "accounted", "is unfinished, and deleted without force"))
     }
@@ -276,7 +279,8 @@ impl Jobs {
 
     /// Judges a job that has left the state `old`.
     fn step(&mut self, value: Value, old: Option<InFlight>, now: Now) -> Result<(), Breach> {
-        let (own, at) = (self.own, now.instant.as_micros());
+        let own = self.own;
+        let at = now.instant.as_micros();
         let Exceptions { resets, hurries, was_reordered } = self.exceptions;
         let Some(job) = self.all.get_mut(&value) else { return Ok(()) };
         let age_ms = (at - std::mem::replace(&mut job.past.changed_at, at)) / 1_000;
@@ -310,7 +314,8 @@ impl Jobs {
             return Err(("early", "leaves its back-off before the end"));
         }
         if new.holder.is_some() {
-            (past.last_holder, past.free_since) = (new.holder, None);
+            past.last_holder = new.holder;
+            past.free_since = None;
             if job.plan.conduct == Conduct::IsForeign {
                 return Err(("redriven", "is delivered, although it belongs to another queue"));
             }
@@ -342,7 +347,8 @@ impl Jobs {
         let mut all: Vec<&mut Job> = self.all.values_mut().collect();
         all.sort_by_key(|job| job.offset);
         for job in all.into_iter().rev().filter(|job| !keys.insert((job.partition, job.plan.key))) {
-            (job.past.may_go, job.past.may_be_compacted) = (true, true);
+            job.past.may_go = true;
+            job.past.may_be_compacted = true;
         }
     }
 

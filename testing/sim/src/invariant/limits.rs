@@ -64,7 +64,8 @@ fn check_moves(image: &Image, limit: usize, counts: impl Fn(TopicPartition) -> b
         if !number.is_some_and(|number| operations.contains_key(&number)) {
             continue;
         }
-        let (from, to) = (&assignment.replicas, assignment.target_replicas());
+        let from = &assignment.replicas;
+        let to = assignment.target_replicas();
         let into = to.iter().filter(|id| !from.contains(id)).map(|id| ("into", *id));
         let out_of = from.iter().filter(|id| !to.contains(id)).map(|id| ("out of", *id));
         into.chain(out_of).for_each(|end| *moves.entry(end).or_default() += 1);
@@ -90,7 +91,8 @@ pub fn check_heal(image: &Image, operation: &Operation, was_disturbed: bool) -> 
     let heals = image.membership().operations.values().filter(|one| matches!(one.kind, OperationKind::Heal { .. }));
     let lost: Vec<BrokerId> = heals.filter_map(|one| one.kind.subject()).collect();
     let remnants = lost.iter().filter(|id| **id != broker && is_remnant(image, **id)).count();
-    let (healed, brokers) = (lost.len() - remnants, image.brokers().len() - remnants);
+    let healed = lost.len() - remnants;
+    let brokers = image.brokers().len() - remnants;
     if 3 * healed >= brokers {
         return violation(NAME, format!("{healed} of {brokers} brokers are healed at once, as in a cut network"));
     }

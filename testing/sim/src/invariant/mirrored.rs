@@ -50,7 +50,8 @@ impl Mirrored {
     /// # Errors
     /// A mirror has deleted records before its source.
     pub fn start_at(&mut self, start: Offset, source: &Ledger, is_mirror: bool) -> Result<(), String> {
-        (self.ledger.start, self.ledger.end) = (self.ledger.start.max(start), self.ledger.end.max(start));
+        self.ledger.start = self.ledger.start.max(start);
+        self.ledger.end = self.ledger.end.max(start);
         if is_mirror && start > highest_start(source) {
             return Err(format!("the log begins at {start}, and the source's at {}", highest_start(source)));
         }

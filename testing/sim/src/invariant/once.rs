@@ -28,7 +28,8 @@ impl Compared {
         };
         let is_kept = |copy: &&Record| copy.key.as_ref().is_none_or(|key| !output.lost_keys.contains(key));
         if std::mem::replace(&mut self.losses, output.losses) < output.losses {
-            (self.input, self.output) = (0, 0);
+            self.input = 0;
+            self.output = 0;
         }
         for copy in output.committed(self.output..end).filter(is_first).filter(is_kept) {
             let source = copy.key.as_deref().and_then(find_tag);

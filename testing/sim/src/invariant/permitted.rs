@@ -42,7 +42,9 @@ impl Asking<'_> {
             PatternType::Prefixed => name.starts_with(&acl.resource_name),
         };
         let host = self.host.trim_start_matches("::ffff:");
-        let (mut has_acls, mut is_allowed, mut is_denied) = (false, false, false);
+        let mut has_acls = false;
+        let mut is_allowed = false;
+        let mut is_denied = false;
         for acl in acls.filter(|acl| acl.resource_type == kind).filter(covers) {
             has_acls = true;
             let user = acl.principal.trim_start_matches("User:");
@@ -67,7 +69,8 @@ impl Asking<'_> {
             return Ok(());
         }
         let epochs: Vec<u64> = self.images.iter().map(|image| image.epoch()).collect();
-        let (Self { user, host, .. }, result) = (self, if was_allowed { "allowed" } else { "refused" });
+        let Self { user, host, .. } = self;
+        let result = if was_allowed { "allowed" } else { "refused" };
         let text = format!("{user} at {host} was {result} to {wanted} {}, against epochs {epochs:?}", resource.1);
         violation("permitted", text)
     }

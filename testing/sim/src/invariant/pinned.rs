@@ -37,9 +37,12 @@ impl Log {
     fn of(stored: &Stored, offsets: Range<Offset>, undecided: Option<Offset>) -> Result<Self, String> {
         let inside = |batch: &Batch| batch.offsets.start.max(offsets.start) < batch.offsets.end.min(offsets.end);
         let all: Vec<_> = stored.batches().filter(|(batch, _)| inside(batch)).collect();
-        let (mut markers, mut batches) = (BTreeMap::new(), Vec::new());
+        let mut markers = BTreeMap::new();
+        let mut batches = Vec::new();
         for (batch, aborted) in all.into_iter().rev() {
-            let (base, producer, mut outcome) = (batch.offsets.start, batch.producer.id, TransactionOutcome::Commit);
+            let base = batch.offsets.start;
+            let producer = batch.producer.id;
+            let mut outcome = TransactionOutcome::Commit;
             if let Kind::Marker(marked) = batch.kind {
                 markers.insert(producer, marked);
             } else if batch.kind == Kind::Transactional && !batch.records.is_empty() {
@@ -112,7 +115,8 @@ impl Content {
         store: &MemoryStore,
         cache: &mut BTreeMap<PartitionPath, Stored>,
     ) -> Result<Self, String> {
-        let (mut paths, mut logs) = (BTreeSet::new(), BTreeMap::new());
+        let mut paths = BTreeSet::new();
+        let mut logs = BTreeMap::new();
         for (topic, folder) in point.topics.iter().filter_map(|topic| Some((topic, topic.folder.as_ref()?))) {
             for (number, saved) in point.ends.get(folder).into_iter().flatten() {
                 let place = PartitionPath::new(folder, *number);
@@ -180,7 +184,8 @@ impl Content {
     pub fn check_records(&self, plan: &Plan, store: &MemoryStore, exists: impl Fn(&str) -> bool) -> Result<(), String> {
         for topic in plan.topics.iter().filter(|topic| !topic.checked.exists && !exists(&topic.saved.name)) {
             let Some(old) = &topic.saved.folder else { continue };
-            let (name, folder) = (&topic.saved.name, if plan.is_copy() { &topic.checked.folder } else { old });
+            let name = &topic.saved.name;
+            let folder = if plan.is_copy() { &topic.checked.folder } else { old };
             for number in 0..topic.saved.partitions {
                 self.log(name, number)
                     .check_copy(store, &PartitionPath::new(folder, number), pinned(restore_epoch(plan.generation)))

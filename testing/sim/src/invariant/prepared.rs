@@ -58,7 +58,8 @@ impl States {
 #[must_use]
 pub fn idle_record(id: &str, producer: Producer, now: Timestamp) -> (Vec<u8>, Vec<u8>) {
     let length = u16::try_from(id.len()).unwrap_or(0).to_be_bytes();
-    let (timeout, started) = (1_000_i32.to_be_bytes(), (-1_i64).to_be_bytes());
+    let timeout = 1_000_i32.to_be_bytes();
+    let started = (-1_i64).to_be_bytes();
     // The version is 0. After the timeout come the state `Empty` and the number of topics.
     let value: [&[u8]; 7] = [
         &[0; 2],
@@ -73,8 +74,10 @@ pub fn idle_record(id: &str, producer: Producer, now: Timestamp) -> (Vec<u8>, Ve
 }
 
 fn decode(mut value: Bytes) -> Option<(ProducerId, i8)> {
-    let (_version, producer) = (value.try_get_i16().ok()?, value.try_get_i64().ok()?);
-    let (_epoch, _timeout) = (value.try_get_i16().ok()?, value.try_get_i32().ok()?);
+    let _version = value.try_get_i16().ok()?;
+    let producer = value.try_get_i64().ok()?;
+    let _epoch = value.try_get_i16().ok()?;
+    let _timeout = value.try_get_i32().ok()?;
     Some((producer, value.try_get_i8().ok()?))
 }
 

@@ -52,7 +52,8 @@ impl Waits {
     pub fn check(&mut self, now: Micros, waits: Vec<(Wait, String)>) -> Result<(), Violation> {
         let before = std::mem::take(&mut self.0);
         for (wait, text) in waits {
-            let (since, (name, limit)) = (before.get(&wait).copied().unwrap_or(now), wait.limit());
+            let since = before.get(&wait).copied().unwrap_or(now);
+            let (name, limit) = wait.limit();
             if now - since > limit {
                 return violation(name, format!("for {} ms after the faults, {text}", limit / 1_000));
             }
@@ -77,7 +78,8 @@ mod tests {
 
     #[test]
     fn only_an_unbroken_wait_beyond_its_limit_is_a_violation() {
-        let (mut waits, gossip) = (Waits::default(), || vec![(Wait::Gossip(0), "gossip differs".to_owned())]);
+        let mut waits = Waits::default();
+        let gossip = || vec![(Wait::Gossip(0), "gossip differs".to_owned())];
         assert_eq!(waits.check(0, gossip()), Ok(()));
         assert_eq!(waits.check(900_000, Vec::new()), Ok(()));
         assert_eq!(waits.check(1_500_000, gossip()), Ok(()));

@@ -73,7 +73,8 @@ impl Facts<'_> {
         new: &InFlight,
         state: &DeliveryState,
     ) -> Result<(), Violation> {
-        let (part, wall) = (self.part, self.wall);
+        let part = self.part;
+        let wall = self.wall;
         // A new coordinator limits each back-off by its own wall clock, which may be behind.
         let has_ended = !matches!(new.hold, Some(Hold::Backoff(_)));
         if matches!(old.hold, Some(Hold::Backoff(end)) if end > wall && has_ended && !self.has_jumps) {

@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn a_response_lists_exactly_its_aborted_transactions() {
-        let (ledger, all) = (ledger(LOG), batches(LOG));
+        let ledger = ledger(LOG);
+        let all = batches(LOG);
         assert_eq!(check_read(&ledger, &all, Some(&[(7, 0)])), Ok(()));
         assert!(check_read(&ledger, &all, Some(&[])).is_err());
         assert!(check_read(&ledger, &all[2..], Some(&[(7, 0)])).is_err(), "the marker is not in the response");

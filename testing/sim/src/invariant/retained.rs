@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn retention_stops_at_its_limit() {
-        let (ledger, retained) = (ledger("a=1 a=2 a=3 a=4"), Retained { bytes: 4, wall: 11 });
+        let ledger = ledger("a=1 a=2 a=3 a=4");
+        let retained = Retained { bytes: 4, wall: 11 };
         for (key, limit) in [("retention.bytes", 2), ("retention.ms", 10)] {
             assert_eq!(retained.check(&ledger, key, limit, 0..2), Ok(()));
             assert!(retained.check(&ledger, key, limit, 0..3).is_err());

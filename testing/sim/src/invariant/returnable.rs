@@ -20,7 +20,9 @@ const NEW_KEYS: [&str; 5] = ["queue.", "share.worker.", "share.guard.", "share.t
 /// # Errors
 /// It has a newer feature level, state or key.
 pub fn check_image(image: &Image) -> Result<(), Violation> {
-    let (membership, tiering, epoch) = (image.membership(), image.tiering(), image.epoch());
+    let membership = image.membership();
+    let tiering = image.tiering();
+    let epoch = image.epoch();
     if membership.feature_level > LAST_LEVEL
         || !membership.switches.is_empty()
         || tiering.backs_up_all

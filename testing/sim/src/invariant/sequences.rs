@@ -22,7 +22,8 @@ pub enum Order {
 pub fn check(ledger: &Ledger, batch: &Batch) -> Result<Order, String> {
     let Some(last) = ledger.producers.get(&batch.producer.id) else { return Ok(Order::Kept) };
     let earlier = || ledger.entries.range(..=last).rev().map(|(_, entry)| &entry.batch);
-    let (base, producer) = (batch.offsets.start, batch.producer);
+    let base = batch.offsets.start;
+    let producer = batch.producer;
     let broken = |by: &Batch, text| if by.offsets.end <= ledger.start { Ok(Order::Forgotten) } else { Err(text) };
     if let Some(last) = earlier().next().filter(|last| last.producer.epoch > producer.epoch) {
         return broken(last, format!("{producer:?} writes {:?} at {base}, after {:?}", batch.kind, last.producer));

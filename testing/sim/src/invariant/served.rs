@@ -47,7 +47,8 @@ impl Served {
     /// The message is a fetch response whose records do not fit.
     pub fn check(&mut self, to: (TopicPartition, ReplicaKey), message: &Message, records: &[u8]) -> Result<(), String> {
         let Message::FetchResponse(response) = message else { return Ok(()) };
-        let (copy, from) = ((response.epoch, response.compacted.removals), response.position.offset);
+        let copy = (response.epoch, response.compacted.removals);
+        let from = response.position.offset;
         if matches!(response.body, FetchBody::Reset { .. }) {
             self.copies.insert(to, copy);
         }
@@ -55,7 +56,8 @@ impl Served {
         if first.is_filler() && first.base_offset != from {
             return Err(format!("{to:?} ends at {from}, but gets a filler that begins at {}", first.base_offset));
         }
-        let (told, own) = (response.compacted, self.before);
+        let told = response.compacted;
+        let own = self.before;
         if (from < own.compared && told.compared < own.compared) || (from < own.purged && told.purged < own.purged) {
             return Err(format!("{to:?} gets offset {from} with {told:?}, but the log has {own:?}"));
         }

@@ -85,8 +85,10 @@ impl Logins {
     fn proven<'a>(&self, tokens: &'a [String], image: &Image) -> Option<(&'a str, Password)> {
         if let [first, challenge, last, _] = tokens {
             let bare = first.strip_prefix("n,,")?;
-            let (user, (reply, proof)) = (bare.strip_prefix("n=")?.split(',').next()?, last.rsplit_once(",p=")?);
-            let (password, signed) = (self.password_of(user, image)?, format!("{bare},{challenge},{reply}"));
+            let user = bare.strip_prefix("n=")?.split(',').next()?;
+            let (reply, proof) = last.rsplit_once(",p=")?;
+            let password = self.password_of(user, image)?;
+            let signed = format!("{bare},{challenge},{reply}");
             let expected = client_proof(self.mechanism, password.salted(self.mechanism).expose(), signed.as_bytes());
             return (STANDARD.encode(expected) == proof).then_some((user, password));
         }

@@ -190,7 +190,8 @@ pub(super) fn check_outcome(
     batch: &Batch,
     is_aborted: impl Fn(i64, Offset) -> bool,
 ) -> Result<(), String> {
-    let (base, has_data) = (batch.offsets.start, batch.kind == Kind::Transactional && !batch.records.is_empty());
+    let base = batch.offsets.start;
+    let has_data = batch.kind == Kind::Transactional && !batch.records.is_empty();
     let Some(entry) =
         ledger.entries.get(&base).filter(|entry| has_data && (entry.excuse.is_none() || entry.is_restored()))
     else {
@@ -209,9 +210,11 @@ fn decode(entry: &Entry, bytes: &Bytes) -> Result<Object, String> {
         bytes.get(start..end).ok_or("the object is too short")
     };
     let Footer { blocks, aborted } = Footer::decode(part(entry.footer())?).map_err(|why| why.to_string())?;
-    let (mut batches, mut next) = (Vec::new(), entry.base);
+    let mut batches = Vec::new();
+    let mut next = entry.base;
     for block in blocks {
-        let (bytes, first) = (part(block.range())?, batches.len());
+        let bytes = part(block.range())?;
+        let first = batches.len();
         next = ledger::parse(bytes, next, &mut batches).map_err(|why| why.to_string())?;
         let newest = batches[first..].iter().flat_map(|batch| &batch.timestamps).max();
         if !block.matches(bytes) || newest > Some(&block.max_timestamp.min(entry.max_timestamp)) {

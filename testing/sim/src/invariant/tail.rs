@@ -20,7 +20,8 @@ pub fn check(
 ) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for (base, entry) in ledger.entries.range(ledger.start.min(end)..end).rev() {
-        let (batch, producer) = (&entry.batch, entry.batch.producer);
+        let batch = &entry.batch;
+        let producer = entry.batch.producer;
         if epoch_at(*base) != Some(batch.epoch) {
             return Err(format!("it has epoch {:?} at {base} instead of {}", epoch_at(*base), batch.epoch));
         }

@@ -107,7 +107,9 @@ pub fn find_tag(bytes: &[u8]) -> Option<Value> {
 /// # Errors
 /// The broker refuses the read, a batch is malformed, or the batches have a gap (compaction K2).
 pub fn read(log: &LogView, offsets: Range<Offset>) -> Result<Vec<Batch>, Unreadable> {
-    let (mut batches, mut next, mut warmed) = (Vec::new(), offsets.start, 0);
+    let mut batches = Vec::new();
+    let mut next = offsets.start;
+    let mut warmed = 0;
     while next < offsets.end {
         let slice = match log.read_unverified(next, offsets.end, 1 << 20) {
             Err(ReadError::Quarantined { .. }) => return Err(Unreadable::Quarantined),
@@ -153,7 +155,9 @@ fn decode(batch: &record::Batch) -> Result<Batch, RecordError> {
         None if header.is_transactional() && !header.is_control() => Kind::Transactional,
         None => Kind::Plain,
     };
-    let (mut records, mut timestamps, mut all_headers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut timestamps = Vec::new();
+    let mut all_headers = Vec::new();
     if header.count > 0 && !header.is_control() {
         for record in batch.records(BATCH_MAX)? {
             let record::Record { offset, key, value, headers, timestamp } = record?;

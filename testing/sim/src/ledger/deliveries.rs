@@ -84,7 +84,9 @@ impl ShareLog {
     /// A state and the pages behind it are one change, since jobs move between them. A page that only loses or
     /// reschedules jobs may come before its state, and is valid without it.
     pub fn read(&mut self, records: &[Record]) -> Option<Vec<ShareChange>> {
-        let (mut changes, mut pending, mut seen) = (Vec::new(), None, BTreeSet::new());
+        let mut changes = Vec::new();
+        let mut pending = None;
+        let mut seen = BTreeSet::new();
         for record in records {
             let mut key = record.key.clone()?;
             let kind = key.try_get_i16().ok()?;
@@ -137,14 +139,16 @@ const fn hold(time: i64) -> Option<Hold> {
 
 fn page(kind: i16, first: Offset, mut value: Bytes) -> Option<Page> {
     value.try_get_i16().ok().filter(|version| *version == 0)?;
-    let (mut jobs, delayed) = (Page::new(), InFlight { count: 0, holder: None, hold: Some(Hold::Delayed) });
+    let mut jobs = Page::new();
+    let delayed = InFlight { count: 0, holder: None, hold: Some(Hold::Delayed) };
     for _ in 0..compact_length(&mut value)? {
         let offset = first + i64::from(value.try_get_i8().ok()?);
         if kind == DELAYED {
             let _due_and_key = value.try_get_u128().ok()?;
             jobs.push((offset, delayed.clone()));
         } else {
-            let (count, _key) = (value.try_get_i16().ok()?, value.try_get_u64().ok()?);
+            let count = value.try_get_i16().ok()?;
+            let _key = value.try_get_u64().ok()?;
             jobs.push((offset, InFlight { count, holder: None, hold: hold(value.try_get_i64().ok()?) }));
         }
     }
@@ -155,7 +159,8 @@ fn page(kind: i16, first: Offset, mut value: Bytes) -> Option<Page> {
 
 fn state(mut value: Bytes) -> Option<DeliveryState> {
     value.try_get_i16().ok().filter(|version| *version == 0)?;
-    let (next, leader_epoch) = (value.try_get_i64().ok()?, value.try_get_i32().ok()?);
+    let next = value.try_get_i64().ok()?;
+    let leader_epoch = value.try_get_i32().ok()?;
     let _metadata_version = value.try_get_i64().ok()?;
     let mut owners = Vec::new();
     for _ in 0..compact_length(&mut value)? {
@@ -164,15 +169,18 @@ fn state(mut value: Bytes) -> Option<DeliveryState> {
     }
     let mut runs = Vec::new();
     for _ in 0..compact_length(&mut value)? {
-        let (first, length) = (value.try_get_i64().ok()?, value.try_get_i32().ok()?);
-        let (count, owner) = (value.try_get_i16().ok()?, value.try_get_i16().ok()?);
+        let first = value.try_get_i64().ok()?;
+        let length = value.try_get_i32().ok()?;
+        let count = value.try_get_i16().ok()?;
+        let owner = value.try_get_i16().ok()?;
         let holder = usize::try_from(owner).ok().and_then(|at| owners.get(at)).cloned();
         runs.push((first..first + i64::from(length), InFlight { count, holder, hold: None }));
     }
     // The number of tagged fields, a tag and a size are unsigned, while a compact length is one above its value.
     let mut rest = &value[..];
     for _ in 0..take_unsigned(&mut rest)? {
-        let (tag, size) = (take_unsigned(&mut rest)?, usize::try_from(take_unsigned(&mut rest)?).ok()?);
+        let tag = take_unsigned(&mut rest)?;
+        let size = usize::try_from(take_unsigned(&mut rest)?).ok()?;
         let mut field = Bytes::copy_from_slice(rest.split_off(..size)?);
         if tag == 1 {
             let _flags = field.try_get_i8().ok()?;
@@ -201,7 +209,8 @@ impl std::fmt::Display for DeliveryState {
         write!(f, "next {} in epoch {}", self.next, self.leader_epoch)?;
         let records: Vec<_> = self.in_flight.iter().collect();
         for run in records.chunk_by(|one, next| (one.0 + 1, one.1) == (*next.0, next.1)) {
-            let ((first, InFlight { count, holder, hold }), (last, _)) = (run[0], run[run.len() - 1]);
+            let (first, InFlight { count, holder, hold }) = run[0];
+            let (last, _) = run[run.len() - 1];
             write!(f, ", {first}..={last} count {count} {}", holder.as_deref().unwrap_or("free"))?;
             hold.iter().try_for_each(|hold| write!(f, " {hold:?}"))?;
         }

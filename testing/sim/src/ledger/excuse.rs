@@ -38,7 +38,8 @@ impl Ledger {
         *self = Self { start: start.min(end), forgotten, lost_keys, losses: losses + 1, former, ..Self::default() };
         let mut records = Vec::new();
         for (base, Entry { batch, outcome, marker, lost_outcome, since, excuse }) in entries {
-            let (is_kept, is_reopened) = (batch.offsets.end <= end, marker.is_some_and(|marker| marker >= end));
+            let is_kept = batch.offsets.end <= end;
+            let is_reopened = marker.is_some_and(|marker| marker >= end);
             if !is_kept || is_reopened {
                 records.extend(batch.records.iter().cloned());
             }

@@ -63,7 +63,9 @@ pub struct Ledger {
 impl Ledger {
     /// Adds the next batch. Returns the base offsets of the batches whose outcome has become known.
     pub fn append(&mut self, batch: Batch, now: Micros) -> Vec<Offset> {
-        let (base, producer, kind) = (batch.offsets.start, batch.producer.id, batch.kind);
+        let base = batch.offsets.start;
+        let producer = batch.producer.id;
+        let kind = batch.kind;
         self.end = batch.offsets.end;
         let excuse = (kind == Kind::Transactional && self.is_reopened(producer)).then_some(Excuse::Reopened);
         if excuse.is_some() {
@@ -90,7 +92,8 @@ impl Ledger {
     fn decide(&mut self, bases: Vec<Offset>, outcome: TransactionOutcome, marker: Option<Offset>) -> Vec<Offset> {
         for base in &bases {
             let Some(entry) = self.entries.get_mut(base) else { continue };
-            (entry.outcome, entry.marker) = (Some(outcome), marker);
+            entry.outcome = Some(outcome);
+            entry.marker = marker;
             for record in entry.batch.records.iter().filter(|_| outcome == TransactionOutcome::Commit) {
                 let latest = self.latest.entry(record.key.clone().unwrap_or_default()).or_default();
                 *latest = record.offset.max(*latest);

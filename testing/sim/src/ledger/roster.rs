@@ -62,14 +62,17 @@ pub(super) fn string(bytes: &mut Bytes) -> Option<String> {
 }
 
 fn generation(mut value: Bytes) -> Option<i32> {
-    let (_version, _protocol_type) = (value.try_get_i16().ok()?, string(&mut value)?);
+    let _version = value.try_get_i16().ok()?;
+    let _protocol_type = string(&mut value)?;
     value.try_get_i32().ok()
 }
 
 /// Reads the assigned partitions and those that wait for their revocation. All lengths in the simulation are below 128,
 /// so each takes one byte.
 fn partitions(mut value: Bytes) -> Option<Vec<i32>> {
-    let (_version, _epochs, _state) = (value.try_get_i16().ok()?, value.try_get_i64().ok()?, value.try_get_i8().ok()?);
+    let _version = value.try_get_i16().ok()?;
+    let _epochs = value.try_get_i64().ok()?;
+    let _state = value.try_get_i8().ok()?;
     let mut partitions = Vec::new();
     for _list in 0..2 {
         for _topic in 1..value.try_get_u8().ok()? {
@@ -78,7 +81,8 @@ fn partitions(mut value: Bytes) -> Option<Vec<i32>> {
                 partitions.push(value.try_get_i32().ok()?);
             }
             for _tagged_field in 0..value.try_get_u8().ok()? {
-                let (_tag, length) = (value.try_get_u8().ok()?, usize::from(value.try_get_u8().ok()?));
+                let _tag = value.try_get_u8().ok()?;
+                let length = usize::from(value.try_get_u8().ok()?);
                 value.get(..length)?;
                 value.advance(length);
             }

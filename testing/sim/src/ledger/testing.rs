@@ -34,7 +34,8 @@ fn batch(word: &str, offset: Offset) -> Batch {
     let record =
         |(key, value)| Record { offset, key: bytes(key), value: bytes(value), id: Some(offset.cast_unsigned()) };
     let records = rest.split_once('=').map(record).into_iter().collect();
-    let (offsets, producer) = (offset..offset + 1, Producer { id, epoch: 0 });
+    let offsets = offset..offset + 1;
+    let producer = Producer { id, epoch: 0 };
     Batch {
         offsets,
         producer,

@@ -153,8 +153,12 @@ impl Options {
         self.topics.truncate(2);
         let topics = [(TABLE, TopicKind::Compacted), (PAYMENTS, TopicKind::Transactional)];
         for (topic, (name, kind)) in self.topics.iter_mut().zip(topics) {
-            (topic.name, topic.kind, topic.partitions) = (name, kind, 1);
-            (topic.replicas, topic.min_in_sync, topic.flush_messages) = (replicas, 1, 1);
+            topic.name = name;
+            topic.kind = kind;
+            topic.partitions = 1;
+            topic.replicas = replicas;
+            topic.min_in_sync = 1;
+            topic.flush_messages = 1;
         }
     }
 
@@ -176,13 +180,23 @@ impl Options {
             options.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
         }
         // Nobody restarts the source's brokers after its faults.
-        (options.faults.flush_ms, options.faults.full_ms, options.cluster.moves_ms) = (0, 0, 0);
-        (options.safety_ms, options.cluster.churned_clients, options.check_interval_ms) = (own.writes_ms, false, 500);
+        options.faults.flush_ms = 0;
+        options.faults.full_ms = 0;
+        options.cluster.moves_ms = 0;
+        options.safety_ms = own.writes_ms;
+        options.cluster.churned_clients = false;
+        options.check_interval_ms = 500;
         options.topics.iter_mut().for_each(|topic| (topic.partitions, topic.segment_ms) = (1, Some(300)));
         let writers = options.exactly_once.as_mut()?;
-        (writers.writers, writers.keyed_gap, writers.keys, writers.tombstone_percent) = (1, 150_000, 4, 30);
-        (writers.isolate_percent, writers.interrupt_percent, writers.late_percent) = (0, 0, 0);
-        (writers.delete_retention_ms, writers.max_timeout_ms) = (own.delete_retention_ms, 1_000);
+        writers.writers = 1;
+        writers.keyed_gap = 150_000;
+        writers.keys = 4;
+        writers.tombstone_percent = 30;
+        writers.isolate_percent = 0;
+        writers.interrupt_percent = 0;
+        writers.late_percent = 0;
+        writers.delete_retention_ms = own.delete_retention_ms;
+        writers.max_timeout_ms = 1_000;
         writers.set("log.cleaner.delete.retention.ms", own.delete_retention_ms);
         writers.set("log.cleaner.backoff.ms", 200);
         writers.set("transaction.max.timeout.ms", 1_000);
@@ -197,22 +211,39 @@ impl Options {
 
     /// Makes a cluster quick, quiet while it is idle, and slow to restart.
     fn make_small(&mut self) {
-        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
-        (self.clients, self.offsets_partitions, self.segment_divisor) = ([0; 4], 1, 16);
-        (self.check_interval_ms, self.journal_room, self.initial_segment_bytes) = (1_000, 16_384, 4_096);
+        self.delay = self.delay.min((100, 2_000));
+        self.flush_delay = self.flush_delay.min((500, 3_000));
+        self.clients = [0; 4];
+        self.offsets_partitions = 1;
+        self.segment_divisor = 16;
+        self.check_interval_ms = 1_000;
+        self.journal_room = 16_384;
+        self.initial_segment_bytes = 4_096;
         let Self { cluster, faults, .. } = self;
-        (cluster.wire_delay, cluster.bandwidth) = (cluster.wire_delay.min((50, 1_000)), 0);
-        (cluster.corrupt_machine, cluster.scrub, cluster.churned_clients) = (None, 0, false);
+        cluster.wire_delay = cluster.wire_delay.min((50, 1_000));
+        cluster.bandwidth = 0;
+        cluster.corrupt_machine = None;
+        cluster.scrub = 0;
+        cluster.churned_clients = false;
         // The test for a stale mirror compares the wall clocks of brokers.
-        (cluster.drift, faults.clock_ms, faults.corruption_percent) = (Drift(0), 0, 0);
+        cluster.drift = Drift(0);
+        faults.clock_ms = 0;
+        faults.corruption_percent = 0;
         let [session, keepalive, election] = [400, 160, 100].map(Duration::from_millis);
         let sessions = &mut cluster.sessions;
-        (sessions.session_timeout, sessions.keepalive, sessions.channels) = (session, keepalive, 1);
-        (sessions.handshake_timeout, sessions.backoff_min) = (session / 2, election / 2);
-        (sessions.window, sessions.frame_bytes, sessions.frame_messages) = (1 << 20, 1 << 20, 4_096);
-        (cluster.timing.election_timeout, cluster.timing.watermark_delay) = (election, session / 2);
+        sessions.session_timeout = session;
+        sessions.keepalive = keepalive;
+        sessions.channels = 1;
+        sessions.handshake_timeout = session / 2;
+        sessions.backoff_min = election / 2;
+        sessions.window = 1 << 20;
+        sessions.frame_bytes = 1 << 20;
+        sessions.frame_messages = 4_096;
+        cluster.timing.election_timeout = election;
+        cluster.timing.watermark_delay = session / 2;
         cluster.timing.provisional = cluster.timing.provisional.min(session);
-        (cluster.log.resend, cluster.log.status) = (keepalive, 2 * session);
+        cluster.log.resend = keepalive;
+        cluster.log.status = 2 * session;
         let FaultOptions { kill_ms, power_ms, stop_ms, flush_ms, blackout_ms, wire_ms, transfer_ms, .. } = faults;
         let restarts = [kill_ms, power_ms, stop_ms, flush_ms, blackout_ms].map(|mean| (mean, 1_500));
         for (mean, least) in restarts.into_iter().chain([(wire_ms, 500), (transfer_ms, 300)]) {

@@ -29,11 +29,17 @@ impl Options {
         }
         self.safety_ms += 1_500;
         if let Some(own) = &mut self.restore {
-            (own.has_queue, own.is_careless, own.backs_up_all, own.retention_ms) = (true, false, false, 86_400_000);
+            own.has_queue = true;
+            own.is_careless = false;
+            own.backs_up_all = false;
+            own.retention_ms = 86_400_000;
         }
         if let Some(own) = &mut self.adoption {
-            (own.has_queue, own.fences, own.promotion) = (true, false, Some(Promotion::Checked));
-            (own.source, own.delete_retention_ms) = (Source::Cluster(rng.pick(&[1, 1, 3])), LONG_RETENTION_MS);
+            own.has_queue = true;
+            own.fences = false;
+            own.promotion = Some(Promotion::Checked);
+            own.source = Source::Cluster(rng.pick(&[1, 1, 3]));
+            own.delete_retention_ms = LONG_RETENTION_MS;
             own.writes_ms = own.head_start_ms + 1_200;
         }
         self.keep_disks_and_clocks();
@@ -41,7 +47,9 @@ impl Options {
 
     /// Ends the faults that would excuse a lost or an early job.
     pub(super) fn keep_disks_and_clocks(&mut self) {
-        (self.cluster.drift, self.cluster.replaced) = (Drift(0), None);
-        (self.faults.clock_ms, self.faults.replace_ms) = (0, 0);
+        self.cluster.drift = Drift(0);
+        self.cluster.replaced = None;
+        self.faults.clock_ms = 0;
+        self.faults.replace_ms = 0;
     }
 }

@@ -252,7 +252,8 @@ impl Options {
 
     /// Draws `ack.policy`, `unclean.recovery.strategy`, the racks, and whether clients use recreated topics.
     pub(super) fn draw_policies(&mut self, rng: &mut SeededRng) {
-        let (quorum, manual) = (rng.chance(25), rng.chance(25));
+        let quorum = rng.chance(25);
+        let manual = rng.chance(25);
         // With `manual`, a partition waits for an operator if too many voters have lost acknowledged records. The
         // simulation has no operator, so use `manual` only if no enabled fault can lose acknowledged records.
         let loses =

@@ -180,9 +180,14 @@ impl Options {
         }
         for topic in &mut self.topics {
             let is_plain = topic.kind == TopicKind::Plain;
-            (topic.replicas, topic.min_in_sync) = (replicas, rng.between(1, replicas as u64 / 2 + 1));
-            (topic.flush_messages, topic.trimmed, topic.manual, topic.quorum) = (1, false, false, rng.chance(20));
-            (topic.segment_bytes, topic.segment_ms) = (65_536 * self.segment_divisor, Some(10_000));
+            topic.replicas = replicas;
+            topic.min_in_sync = rng.between(1, replicas as u64 / 2 + 1);
+            topic.flush_messages = 1;
+            topic.trimmed = false;
+            topic.manual = false;
+            topic.quorum = rng.chance(20);
+            topic.segment_bytes = 65_536 * self.segment_divisor;
+            topic.segment_ms = Some(10_000);
             topic.partitions = if is_plain { i32::try_from(brokers).unwrap_or(1) } else { 1 };
             // Only a wrong clock reaches this limit.
             topic.retention = is_plain.then_some(("retention.ms", HOUR_MS));
@@ -191,10 +196,19 @@ impl Options {
         self.share.iter_mut().for_each(|share| share.first_partitions = partitions);
         self.clients = [1, 0, 1, if matches!(own.load, Load::Group | Load::Transactions) { 2 } else { 0 }];
         self.padding = if matches!(own.fault, Lasting::Narrow(..) | Lasting::BlackHole(_)) { 3_000 } else { 50 };
-        (self.safety_ms, self.records, self.send_gap) = (rng.between(1_000, 3_000), u64::MAX, 700_000 / brokers as u64);
-        (self.delay, self.flush_delay, self.mailbox_delay) = ((50, 200), (500, 3_000), 20);
-        (self.batch_bytes, self.fetch_bytes, self.codec, self.max_in_flight) = (16_384, 1 << 20, 0, 100);
-        (self.offsets_partitions, self.check_interval_ms, self.journal_room) = (1, 2_000, 65_536);
+        self.safety_ms = rng.between(1_000, 3_000);
+        self.records = u64::MAX;
+        self.send_gap = 700_000 / brokers as u64;
+        self.delay = (50, 200);
+        self.flush_delay = (500, 3_000);
+        self.mailbox_delay = 20;
+        self.batch_bytes = 16_384;
+        self.fetch_bytes = 1 << 20;
+        self.codec = 0;
+        self.max_in_flight = 100;
+        self.offsets_partitions = 1;
+        self.check_interval_ms = 2_000;
+        self.journal_room = 65_536;
         self.degraded = Some(own);
     }
 
@@ -203,11 +217,14 @@ impl Options {
             Load::Records | Load::Group => self.topics.truncate(1),
             Load::Transactions | Load::Queue => self.draw_exactly_once(rng),
             Load::Locks => {
-                let (mut store, mut own) = (self.topics[0].clone(), self.draw_key_users(rng, false));
+                let mut store = self.topics[0].clone();
+                let mut own = self.draw_key_users(rng, false);
                 self.make_store(&mut store, rng);
                 self.topics.truncate(1);
                 self.topics.push(store);
-                (own.writers, own.gap, own.mishap_percent) = (2, 300_000, 0);
+                own.writers = 2;
+                own.gap = 300_000;
+                own.mishap_percent = 0;
                 self.keys = Some(own);
             }
         }
@@ -216,14 +233,23 @@ impl Options {
             self.add_queue(rng);
         }
         if let Some(own) = &mut self.share {
-            (own.workers, own.lock_ms, own.session_timeout_ms) = (2, 8_000, 6_000);
-            (own.poison, own.mishap_percent, own.release_percent) = (0, 0, 10);
+            own.workers = 2;
+            own.lock_ms = 8_000;
+            own.session_timeout_ms = 6_000;
+            own.poison = 0;
+            own.mishap_percent = 0;
+            own.release_percent = 10;
         }
         if let Some(own) = &mut self.exactly_once {
             (own.writers, own.keyed_gap) = if load == Load::Queue { (1, 300_000) } else { (2, 2_000_000) };
-            (own.copiers, own.mishap_percent, own.pattern_percent) = (0, 0, 0);
-            (own.has_twins, own.has_drills, own.keys) = (false, false, 100);
-            (own.max_timeout_ms, own.delete_retention_ms) = (TRANSACTION_TIMEOUT_MS, HOUR_MS);
+            own.copiers = 0;
+            own.mishap_percent = 0;
+            own.pattern_percent = 0;
+            own.has_twins = false;
+            own.has_drills = false;
+            own.keys = 100;
+            own.max_timeout_ms = TRANSACTION_TIMEOUT_MS;
+            own.delete_retention_ms = HOUR_MS;
             own.set("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS);
             own.set("log.cleaner.delete.retention.ms", HOUR_MS);
             own.set("log.cleaner.backoff.ms", 5_000);

@@ -15,7 +15,8 @@ impl Options {
     /// its brokers also join and leave.
     pub(super) fn draw_everything(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         // The checker of keys must read each record at its commit.
-        (self.cluster.corrupt_machine, self.faults.corruption_percent) = (None, 0);
+        self.cluster.corrupt_machine = None;
+        self.faults.corruption_percent = 0;
         if rng.chance(40) {
             self.draw_membership(rng, kinds);
         }
@@ -29,7 +30,9 @@ impl Options {
         let mut store = self.topics.remove(0);
         self.make_store(&mut store, rng);
         if let Some(own) = &mut self.exactly_once {
-            (own.writers, own.copiers, own.keyed_gap) = (own.writers.min(2), own.copiers.min(2), 60_000);
+            own.writers = own.writers.min(2);
+            own.copiers = own.copiers.min(2);
+            own.keyed_gap = 60_000;
         }
         for topic in self.topics.iter_mut().filter(|topic| topic.kind == TopicKind::Compacted) {
             topic.partitions = 1;
@@ -39,6 +42,7 @@ impl Options {
         self.topics.push(store);
         self.keys = Some(self.draw_key_users(rng, false));
         self.secure(rng);
-        (self.batch_bytes, self.check_interval_ms) = (self.batch_bytes.min(300), 200);
+        self.batch_bytes = self.batch_bytes.min(300);
+        self.check_interval_ms = 200;
     }
 }

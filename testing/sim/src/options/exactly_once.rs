@@ -113,7 +113,8 @@ impl Options {
     /// Adds compacted topics and transactional clients to the options of a cluster.
     pub(super) fn draw_exactly_once(&mut self, rng: &mut SeededRng) {
         let is_calm = self.faults.is_calm();
-        let (session_timeout_ms, delete_retention_ms) = (rng.pick(&[1_000, 2_000]), rng.pick(&[0, 100, 1_000]));
+        let session_timeout_ms = rng.pick(&[1_000, 2_000]);
+        let delete_retention_ms = rng.pick(&[0, 100, 1_000]);
         // After the faults, a transaction must fit into the timeout.
         let is_fast = self.delay.1.max(self.flush_delay.1).max(self.cluster.wire_delay.1) <= 3_000;
         let max_timeout_ms = if is_fast && rng.chance(60) { 1_000 } else { TRANSACTION_TIMEOUT_MS };
@@ -191,7 +192,8 @@ impl Options {
             if name != PAYMENTS {
                 // The first of the other topics acknowledges from the page cache, unless the run replaces a disk.
                 if rng.chance(30) {
-                    (topic.flush_messages, topic.manual) = (others[0].flush_messages, others[0].manual);
+                    topic.flush_messages = others[0].flush_messages;
+                    topic.manual = others[0].manual;
                 }
                 let limits = [("retention.bytes", 2_000), ("retention.bytes", 5_000), ("retention.ms", 1_500)];
                 topic.retention = rng.chance(25).then(|| rng.pick(&limits));

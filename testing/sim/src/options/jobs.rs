@@ -149,7 +149,8 @@ impl Options {
             85..98 => (MINUTES_MS, 1_000, 2_000, 30_000),
             _ => (HOURS_MS, 10_000, 5_000, 30_000),
         };
-        let (unit_ms, is_long) = (longest_ms.clamp(2_000, MINUTES_MS), longest_ms >= MINUTES_MS);
+        let unit_ms = longest_ms.clamp(2_000, MINUTES_MS);
+        let is_long = longest_ms >= MINUTES_MS;
         let brokers = if is_long { 1 } else { rng.pick(&[1, 3, 3]) };
         self.cluster = ClusterOptions {
             founded: true,
@@ -164,7 +165,8 @@ impl Options {
             self.cluster.sessions.session_timeout = Duration::from_secs(4);
             self.cluster.sessions.keepalive = Duration::from_secs(1);
         }
-        let (drawn, has_faults) = (self.faults, rng.chance(40));
+        let drawn = self.faults;
+        let has_faults = rng.chance(40);
         let mean = |drawn: u64| if has_faults && drawn > 0 { unit_ms } else { 0 };
         self.faults = FaultOptions {
             kill_ms: mean(drawn.kill_ms),
@@ -179,11 +181,18 @@ impl Options {
         };
         self.topics.truncate(1);
         for topic in &mut self.topics {
-            (topic.partitions, topic.replicas, topic.min_in_sync) = (1, brokers, 1);
+            topic.partitions = 1;
+            topic.replicas = brokers;
+            topic.min_in_sync = 1;
         }
-        (self.delay, self.flush_delay, self.mailbox_delay) = ((50, 200), (500, 3_000), 20);
-        (self.clients, self.offsets_partitions, self.segment_divisor) = ([0; 4], 1, 1);
-        (self.safety_ms, self.check_interval_ms) = (rng.between(unit_ms, 3 * unit_ms), unit_ms / 10);
+        self.delay = (50, 200);
+        self.flush_delay = (500, 3_000);
+        self.mailbox_delay = 20;
+        self.clients = [0; 4];
+        self.offsets_partitions = 1;
+        self.segment_divisor = 1;
+        self.safety_ms = rng.between(unit_ms, 3 * unit_ms);
+        self.check_interval_ms = unit_ms / 10;
         self.jobs = Some(JobsOptions {
             longest_ms,
             unit_ms,
@@ -208,15 +217,18 @@ impl Options {
     pub(super) fn widen_jobs(&mut self, seed: u64) {
         let Some(mut own) = self.jobs.filter(|_| seed % 2 == 1) else { return };
         let rng = &mut SeededRng::new(!seed);
-        (own.is_wide, own.command_percent) = (true, 50);
+        own.is_wide = true;
+        own.command_percent = 50;
         // Each take has its own connections, and a store is swept often. Long runs would have too many events.
         own.holders = if own.longest_ms < HOURS_MS { rng.pick(&[0, 1, 1, 2]) } else { 0 };
         own.has_store = own.longest_ms < MINUTES_MS && rng.chance(35);
         // One member stays, since only members bring a deleted group back.
         own.workers = own.workers.saturating_sub(own.holders).max(1);
-        let (local_retention, drawn) = (("local.retention.ms", 1), self.draw_tiers(rng));
+        let local_retention = ("local.retention.ms", 1);
+        let drawn = self.draw_tiers(rng);
         let tiered = TieredOptions { local_retention, cache_bytes: 1 << 20, toggles: false, ..drawn };
-        (self.jobs, self.tiered) = (Some(own), own.has_store.then_some(tiered));
+        self.jobs = Some(own);
+        self.tiered = own.has_store.then_some(tiered);
         // A new leader ends the locks of members, which a run without faults would report.
         if !own.is_calm && self.cluster.brokers > 1 && rng.chance(60) {
             self.cluster.moves_ms = own.unit_ms / 8;

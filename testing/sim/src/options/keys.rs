@@ -58,10 +58,15 @@ impl KeysOptions {
 impl Options {
     /// Replaces the topics and clients of a cluster by a store and its users.
     pub(super) fn draw_keys(&mut self, rng: &mut SeededRng, kinds: Kinds) {
-        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
-        (self.clients, self.cluster.churned_clients, self.segment_divisor) = ([0; 4], false, 16);
+        self.delay = self.delay.min((100, 2_000));
+        self.flush_delay = self.flush_delay.min((500, 3_000));
+        self.clients = [0; 4];
+        self.cluster.churned_clients = false;
+        self.segment_divisor = 16;
         // The checker must read each record at its commit.
-        (self.cluster.corrupt_machine, self.faults.corruption_percent, self.cluster.scrub) = (None, 0, 0);
+        self.cluster.corrupt_machine = None;
+        self.faults.corruption_percent = 0;
+        self.cluster.scrub = 0;
         let mut store = self.topics.swap_remove(0);
         self.make_store(&mut store, rng);
         self.topics = vec![store];
@@ -71,15 +76,20 @@ impl Options {
             let moves_ms = self.cluster.moves_ms;
             self.make_fast();
             self.faults = FaultOptions { clock_ms, replace_ms, transfer_ms: rng.pick(&[50, 1_000]), ..self.faults };
-            (self.cluster.moves_ms, self.cluster.sessions.handshake_timeout) = (moves_ms, Duration::from_millis(200));
+            self.cluster.moves_ms = moves_ms;
+            self.cluster.sessions.handshake_timeout = Duration::from_millis(200);
         }
-        (self.safety_ms, self.cluster.drift) = (rng.between(1_200, 2_400), Drift(MOST_DRIFT));
+        self.safety_ms = rng.between(1_200, 2_400);
+        self.cluster.drift = Drift(MOST_DRIFT);
         self.keys = Some(self.draw_key_users(rng, deposes));
     }
 
     pub(super) fn make_store(&self, store: &mut TopicOptions, rng: &mut SeededRng) {
-        (store.name, store.kind, store.partitions) = (STORE, TopicKind::Compacted, 1);
-        (store.segment_bytes, store.segment_ms) = (self.segment_divisor * rng.pick(&[600, 2_000]), Some(300));
+        store.name = STORE;
+        store.kind = TopicKind::Compacted;
+        store.partitions = 1;
+        store.segment_bytes = self.segment_divisor * rng.pick(&[600, 2_000]);
+        store.segment_ms = Some(300);
     }
 
     pub(super) fn draw_key_users(&self, rng: &mut SeededRng, deposes: bool) -> KeysOptions {

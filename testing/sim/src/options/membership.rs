@@ -155,12 +155,16 @@ impl Options {
             return;
         };
         if is_due && is_possible {
-            (own.actions, own.action_ms) =
-                ([&[Action::Abandon; 10][..], &[Action::Cancel, Action::Join]].concat(), 300);
-            (self.cluster.witness_any, self.cluster.lag_max) = (true, Some(Duration::from_millis(100)));
+            own.actions = [&[Action::Abandon; 10][..], &[Action::Cancel, Action::Join]].concat();
+            own.action_ms = 300;
+            self.cluster.witness_any = true;
+            self.cluster.lag_max = Some(Duration::from_millis(100));
             // Other outages would keep the remaining brokers from deciding.
-            (self.cluster.moves_ms, self.faults.outage_ms) = (0, 0);
-            (self.safety_ms, self.records, self.send_gap) = (5_000, 50, 200_000);
+            self.cluster.moves_ms = 0;
+            self.faults.outage_ms = 0;
+            self.safety_ms = 5_000;
+            self.records = 50;
+            self.send_gap = 200_000;
             self.topics
                 .iter_mut()
                 .for_each(|topic| (topic.replicas, topic.min_in_sync) = (2, topic.min_in_sync.min(2)));
@@ -178,7 +182,8 @@ impl Options {
         let first = self.cluster.brokers;
         let origin = rng.pick(&[Origin::File, Origin::OldRelease, Origin::Alone, Origin::Seeds, Origin::Seeds]);
         let origin = if first == 1 && origin == Origin::Seeds { Origin::Alone } else { origin };
-        let (is_calm, corrupts) = (self.faults.is_calm(), self.cluster.corrupt_machine.is_some());
+        let is_calm = self.faults.is_calm();
+        let corrupts = self.cluster.corrupt_machine.is_some();
         let destroys = first >= 3 && rng.chance(55) && !corrupts && matches!(kinds, Kinds::All | Kinds::Disk);
         let fewest = if destroys || corrupts { 3 } else { 1 };
         let lost_timeout = Duration::from_millis(rng.pick(&[500, 2_000]));
@@ -201,7 +206,8 @@ impl Options {
         };
         self.cluster.brokers = first + usize::try_from(rng.between(2, 3)).unwrap_or(2);
         self.cluster.witnesses.clear();
-        (self.cluster.replaced, self.faults.replace_ms) = (None, 0);
+        self.cluster.replaced = None;
+        self.faults.replace_ms = 0;
         // A single broker creates the topic with one replica, and the cluster raises it as it grows.
         self.cluster.offsets_replicas = if first == 1 { 3 } else { first.min(3) };
         self.cluster.racks = rng.pick(&[0, 0, 2, 3]);
@@ -211,7 +217,8 @@ impl Options {
         if !is_calm && matches!(kinds, Kinds::All | Kinds::Network) && rng.chance(6) {
             self.safety_ms = rng.between(8_000, 11_000);
             self.faults.slow_down();
-            (membership.action_ms, membership.lost_timeout) = (500, Some(lost_timeout));
+            membership.action_ms = 500;
+            membership.lost_timeout = Some(lost_timeout);
             membership.actions.extend([Action::Isolate; 6]);
         }
         for topic in &mut self.topics {
@@ -221,7 +228,9 @@ impl Options {
             // election could then need the votes of all data voters, and would wait for the destroyed one for ever
             // (rule R13).
             if destroys {
-                (topic.flush_messages, topic.manual, self.faults.flush_ms) = (1, false, 0);
+                topic.flush_messages = 1;
+                topic.manual = false;
+                self.faults.flush_ms = 0;
             }
         }
         self.membership = Some(membership);

@@ -37,7 +37,8 @@ impl Options {
         self.faults = FaultOptions::none();
         let own = DegradedOptions { fault: Lasting::Noise(noise), at: 0, dead: None, load, awaits_return: false };
         self.set_up_degraded(rng, own);
-        (self.clients[1], self.cluster.witness_any) = (1, true);
+        self.clients[1] = 1;
+        self.cluster.witness_any = true;
         for topic in self.topics.iter_mut().filter(|topic| topic.kind == TopicKind::Plain) {
             topic.replicas = rng.pick(&[2, 3, 3, 3]);
             topic.min_in_sync = rng.between(1, topic.replicas as u64);

@@ -73,7 +73,8 @@ impl RestoreOptions {
 impl Options {
     /// Replaces the topics and clients of a cluster by a store, and ends the faults that lose committed records.
     pub(super) fn draw_restore(&mut self, rng: &mut SeededRng, kinds: Kinds) {
-        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
+        self.delay = self.delay.min((100, 2_000));
+        self.flush_delay = self.flush_delay.min((500, 3_000));
         self.topics.clear();
         // Under all faults, few transactions end between two points.
         if kinds == Kinds::All && rng.chance(60) {
@@ -82,12 +83,20 @@ impl Options {
                 FaultOptions { transfer_ms: rng.pick(&[300, 2_000]), kill_ms: rng.pick(&[0, 2_000]), ..self.faults };
         }
         let cluster = &mut self.cluster;
-        (cluster.wire_delay, cluster.bandwidth) = (cluster.wire_delay.min((50, 1_000)), 0);
-        (cluster.corrupt_machine, cluster.replaced, cluster.scrub) = (None, None, 0);
-        (cluster.moves_ms, cluster.churned_clients) = (0, false);
-        (self.faults.corruption_percent, self.faults.replace_ms) = (0, 0);
-        (self.clients, self.segment_divisor, self.check_interval_ms) = ([0; 4], 16, 200);
-        (self.safety_ms, self.offsets_partitions) = (rng.between(1_500, 3_000), rng.pick(&[1, 1, 2]));
+        cluster.wire_delay = cluster.wire_delay.min((50, 1_000));
+        cluster.bandwidth = 0;
+        cluster.corrupt_machine = None;
+        cluster.replaced = None;
+        cluster.scrub = 0;
+        cluster.moves_ms = 0;
+        cluster.churned_clients = false;
+        self.faults.corruption_percent = 0;
+        self.faults.replace_ms = 0;
+        self.clients = [0; 4];
+        self.segment_divisor = 16;
+        self.check_interval_ms = 200;
+        self.safety_ms = rng.between(1_500, 3_000);
+        self.offsets_partitions = rng.pick(&[1, 1, 2]);
         let is_calm = self.faults.is_calm();
         self.tiered = Some(TieredOptions {
             local_retention: ("local.retention.ms", rng.pick(&[1, 300, 3_600_000])),

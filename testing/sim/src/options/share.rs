@@ -138,7 +138,9 @@ impl Options {
     pub(super) fn add_queue(&mut self, rng: &mut SeededRng) {
         let partitions = self.topics[0].partitions;
         self.draw_share(rng);
-        (self.topics[0].partitions, self.clients, self.safety_ms) = (partitions, [0; 4], rng.between(1_500, 3_500));
+        self.topics[0].partitions = partitions;
+        self.clients = [0; 4];
+        self.safety_ms = rng.between(1_500, 3_500);
         let queue = QueueOptions {
             backoff_ms: rng.pick(&[0, 20, 200]),
             is_ordered: rng.chance(60),

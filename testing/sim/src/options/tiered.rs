@@ -87,7 +87,8 @@ impl Options {
 
     /// Bounds the delays. A slow cluster would seal few segments in a short run.
     pub(super) fn speed_up(&mut self) {
-        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
+        self.delay = self.delay.min((100, 2_000));
+        self.flush_delay = self.flush_delay.min((500, 3_000));
         self.cluster.wire_delay = self.cluster.wire_delay.min((50, 1_000));
     }
 
@@ -114,10 +115,17 @@ impl Options {
     /// Drops the topics, clients and faults that only concern groups and coordinators, so that a run has few events.
     pub(super) fn keep_writers(&mut self, rng: &mut SeededRng) {
         let Some(own) = &mut self.exactly_once else { return };
-        (own.writers, own.copiers, own.has_drills, own.table_percent) = (own.writers.min(2), 0, false, 30);
-        (own.unseat_percent, own.echo_percent, own.keyed_gap) = (0, 0, 40_000);
+        own.writers = own.writers.min(2);
+        own.copiers = 0;
+        own.has_drills = false;
+        own.table_percent = 30;
+        own.unseat_percent = 0;
+        own.echo_percent = 0;
+        own.keyed_gap = 40_000;
         own.set("transaction.state.log.num.partitions", 1);
-        (self.clients, self.batch_bytes, self.check_interval_ms) = ([0; 4], self.batch_bytes.min(300), 200);
+        self.clients = [0; 4];
+        self.batch_bytes = self.batch_bytes.min(300);
+        self.check_interval_ms = 200;
         self.cluster.churned_clients = rng.chance(15);
         let Some(copies) = self.topics.pop_if(|topic| topic.name == COPIES) else { return };
         self.topics.retain(|topic| topic.kind != TopicKind::Plain);
@@ -126,8 +134,10 @@ impl Options {
             if topic.kind == TopicKind::Transactional {
                 let limits = [("retention.bytes", 1_500), ("retention.bytes", 4_000), ("retention.ms", 800)];
                 topic.retention = rng.chance(50).then(|| rng.pick(&limits));
-                (topic.partitions, topic.trimmed) = (rng.pick(&[1, 1, 2]), copies.trimmed);
-                (topic.flush_messages, topic.manual) = (copies.flush_messages, copies.manual);
+                topic.partitions = rng.pick(&[1, 1, 2]);
+                topic.trimmed = copies.trimmed;
+                topic.flush_messages = copies.flush_messages;
+                topic.manual = copies.manual;
             }
         }
     }

@@ -107,15 +107,20 @@ impl Options {
         };
         options.upgrade = Some(UpgradeOptions::draw(rng));
         let sessions = &mut options.cluster.sessions;
-        (sessions.has_vitals, sessions.wal_heartbeat) = (true, Some(Duration::from_millis(500)));
+        sessions.has_vitals = true;
+        sessions.wal_heartbeat = Some(Duration::from_millis(500));
         // The checkers of slow jobs and of restore points compare the brokers' times with the true one.
-        (options.faults.clock_ms, options.cluster.drift) = (0, Drift(0));
+        options.faults.clock_ms = 0;
+        options.cluster.drift = Drift(0);
         // All groups share the pool of one broker with the greedy user.
-        (options.offsets_partitions, options.cluster.rebalance_delay_ms) = (1, 0);
+        options.offsets_partitions = 1;
+        options.cluster.rebalance_delay_ms = 0;
         options.security.iter_mut().for_each(|own| own.has_greedy_user = true);
         if let Some(own) = &mut options.tiered {
             // Only the careless operator switches tiering. Restore points list the store, and enlarge the manifests.
-            (own.toggles, own.page_len, own.cache_bytes) = (false, 1_000, 1 << 20);
+            own.toggles = false;
+            own.page_len = 1_000;
+            own.cache_bytes = 1 << 20;
         }
         if let Some(own) = &mut options.exactly_once {
             own.max_timeout_ms = TIMEOUT_MS;
@@ -128,13 +133,18 @@ impl Options {
     /// Makes up for the length of the run, since its cost is the number of its events.
     fn lower_rates(&mut self) {
         let cluster = &mut self.cluster;
-        (cluster.sessions.channels, cluster.scrub, cluster.bandwidth) = (1, 0, 0);
+        cluster.sessions.channels = 1;
+        cluster.scrub = 0;
+        cluster.bandwidth = 0;
         cluster.sessions.session_timeout = cluster.sessions.session_timeout.max(Duration::from_millis(600));
         cluster.sessions.keepalive = cluster.sessions.session_timeout / 3;
         cluster.moves_ms = if cluster.moves_ms > 0 { 2_000 } else { 0 };
-        (self.safety_ms, self.check_interval_ms) = (self.safety_ms / 2, 500);
+        self.safety_ms = self.safety_ms / 2;
+        self.check_interval_ms = 500;
         if let Some(own) = &mut self.exactly_once {
-            (own.copiers, own.keyed_gap, own.has_drills) = (1, 300_000, false);
+            own.copiers = 1;
+            own.keyed_gap = 300_000;
+            own.has_drills = false;
             own.set("log.cleaner.backoff.ms", 500);
             own.set("group.consumer.heartbeat.interval.ms", 300);
         }

@@ -130,7 +130,8 @@ impl Admin {
         match &doing {
             Doing::Create(name) | Doing::CreatePermanent(name) => {
                 let known = cx.history.churned.entry(name.clone()).or_default();
-                (known.deleted, known.assigned) = (false, false);
+                known.deleted = false;
+                known.assigned = false;
                 let partitions = i32::try_from(self.rng.between(1, 2)).unwrap_or(1);
                 let replicas = if self.brokers == 1 { 1 } else { self.rng.between(self.replicas_min, self.brokers) };
                 self.raw.ask(cx.now, CREATE, &create(name, partitions, replicas, &tiered(TopicKind::Plain)));

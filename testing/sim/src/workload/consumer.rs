@@ -149,7 +149,8 @@ pub(super) fn consumer_config(name: &str, options: &Options, rng: &mut SeededRng
     config.fetch_min_bytes = if roomy && rng.chance(50) { 1_000 } else { 1 };
     if options.degraded.is_some() {
         // The waits are judged, so the consumer must add none of its own.
-        (config.fetch_min_bytes, config.max_partition_fetch_bytes) = (1, 1 << 20);
+        config.fetch_min_bytes = 1;
+        config.max_partition_fetch_bytes = 1 << 20;
         config.fetch_max_wait = Duration::from_millis(250);
     }
     if options.cluster.racks > 0 && rng.chance(70) {

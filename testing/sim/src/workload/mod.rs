@@ -109,8 +109,10 @@ pub(crate) fn client_config(rng: &mut SeededRng, name: &str, options: &Options) 
     if let Some(own) = options.degraded {
         // Impatient clients would hide a slow broker, and would never be served by a slow cluster.
         config.request_timeout = Duration::from_millis(5_000 + 12 * own.slowness_ms());
-        (config.api_timeout, config.metadata_max_age) = (4 * config.request_timeout, Duration::from_secs(300));
-        (config.retry_backoff, config.reconnect_backoff) = (Duration::from_millis(50), Duration::from_millis(50));
+        config.api_timeout = 4 * config.request_timeout;
+        config.metadata_max_age = Duration::from_secs(300);
+        config.retry_backoff = Duration::from_millis(50);
+        config.reconnect_backoff = Duration::from_millis(50);
     }
     config
 }

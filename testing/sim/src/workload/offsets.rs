@@ -112,7 +112,8 @@ impl Client for CommittedOffsets {
             self.next = cx.now.instant.after(Duration::from_millis(1 + self.rng.below(pause)));
         }
         if !self.asking && !self.answered && self.next <= cx.now.instant {
-            (self.asked, self.asked_at) = (cx.history.tick(), cx.now.instant);
+            self.asked = cx.history.tick();
+            self.asked_at = cx.now.instant;
             self.asking = self.core.committed(cx.now, &self.partitions).is_ok();
             busy |= self.asking;
         }

@@ -108,7 +108,8 @@ impl Raw {
     /// Closes the connection, and makes the next one go to the broker with this index. No request may be in progress.
     pub(super) fn move_to(&mut self, broker: u64) {
         self.hang_up();
-        (self.link, self.next_broker) = (Link::Down { retry: Instant::ZERO }, broker % self.brokers);
+        self.link = Link::Down { retry: Instant::ZERO };
+        self.next_broker = broker % self.brokers;
     }
 
     /// Makes the client log in as `account`, and renew its sessions in time.
@@ -131,7 +132,8 @@ impl Raw {
             self.reply = Some(Reply::Unknown);
             return;
         };
-        let (deadline, correlation) = (now.instant.after(TIMEOUT), self.correlation);
+        let deadline = now.instant.after(TIMEOUT);
+        let correlation = self.correlation;
         self.pending = Some(Pending { key, version, correlation, copies, frames: Some(frames), deadline });
     }
 

@@ -94,7 +94,8 @@ impl Sasl {
             Stage::Started(bare) => {
                 let challenge = std::str::from_utf8(&response.auth_bytes).ok()?;
                 let reply = format!("c=biws,{}", challenge.split(',').next()?);
-                let (salted, signed) = (password.salted(self.mechanism), format!("{bare},{challenge},{reply}"));
+                let salted = password.salted(self.mechanism);
+                let signed = format!("{bare},{challenge},{reply}");
                 let proof = STANDARD.encode(client_proof(self.mechanism, salted.expose(), signed.as_bytes()));
                 self.send(Stage::Proved(now), format!("{reply},p={proof}"))
             }

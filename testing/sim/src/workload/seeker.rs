@@ -52,13 +52,15 @@ impl Seeker {
     /// Creates the client.
     #[must_use]
     pub fn new(options: &Options, rng: SeededRng) -> Self {
-        let (raw, part) = (Raw::of(ADMIN, options), Part::new(PAYMENTS, 0));
+        let raw = Raw::of(ADMIN, options);
+        let part = Part::new(PAYMENTS, 0);
         Self { raw, part, asked: Asked::Offset(LATEST), leader: None, losses: 0, next: Instant::ZERO, rng }
     }
 
     fn draw(&mut self, ledger: &Ledger) -> Asked {
         let Some((_, end)) = self.leader.filter(|(_, end)| *end > ledger.start && self.rng.chance(75)) else {
-            (self.leader, self.losses) = (None, ledger.losses);
+            self.leader = None;
+            self.losses = ledger.losses;
             return Asked::Offset(LATEST);
         };
         let offset = ledger.start + self.rng.below(end.abs_diff(ledger.start)).cast_signed();
@@ -69,7 +71,8 @@ impl Seeker {
     }
 
     fn ask(&mut self, cx: &Context<'_>) {
-        let (name, epoch) = (TopicName(text(PAYMENTS)), self.leader.map_or(-1, |(epoch, _)| epoch));
+        let name = TopicName(text(PAYMENTS));
+        let epoch = self.leader.map_or(-1, |(epoch, _)| epoch);
         match self.asked {
             Asked::Offset(time) => {
                 let wanted = ListOffsetsPartition::default().with_timestamp(time).with_current_leader_epoch(epoch);

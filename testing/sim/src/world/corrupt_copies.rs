@@ -73,8 +73,10 @@ impl World {
         if !is_known || !hit.iter().all(|batch| self.has_good_copy(batch, at)) {
             return;
         }
-        let (disk, path) = (self.brokers[at].disk.clone(), &target.path);
-        let (bytes, kind) = (range.start as u64..range.end as u64, self.fault_rng.below(2));
+        let disk = self.brokers[at].disk.clone();
+        let path = &target.path;
+        let bytes = range.start as u64..range.end as u64;
+        let kind = self.fault_rng.below(2);
         let garbage: Vec<u8> = range.clone().map(|_| (self.fault_rng.below(256) * kind) as u8).collect();
         let injected = if range.len() == 1 {
             disk.flip_bit(path, bytes.start, self.fault_rng.below(8) as u8)
@@ -82,7 +84,8 @@ impl World {
             disk.open(path, 0).and_then(|file| file.write_at(bytes.start, &[&garbage]).and_then(|()| file.flush()))
         };
         let batches: Vec<_> = hit.iter().map(|batch| (batch.partition.to_string(), batch.header.base_offset)).collect();
-        let (broker, name) = (self.brokers[at].broker, path.display());
+        let broker = self.brokers[at].broker;
+        let name = path.display();
         self.trace.line(self.micros(), format_args!("corruption {kind} on {broker} of {name} {bytes:?}: {batches:?}"));
         if in_journal && range.end > target.torn_from {
             // Deleted batches are not taken from a bad last record, so their logs begin with a gap.
@@ -149,14 +152,17 @@ impl World {
         let path = self.draw_entry(disk, Path::new(JOURNAL_DIR), ".journal")?;
         let bytes = contents(disk, &path).ok()?;
         let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize);
-        let (mut batches, mut starts, mut at) = (Vec::new(), Vec::new(), FILE_HEAD);
+        let mut batches = Vec::new();
+        let mut starts = Vec::new();
+        let mut at = FILE_HEAD;
         let tag = number(FILE_HEAD).filter(|tag| *tag != 0)?;
         while number(at) == Some(tag) {
             let end = at + RECORD_HEAD + number(at + 8)?;
             starts.push(at);
             at += RECORD_HEAD;
             while at < end {
-                let (head, entry) = (at, at + ENTRY_HEAD..at + ENTRY_HEAD + number(at + ENTRY_HEAD - 4)?);
+                let head = at;
+                let entry = at + ENTRY_HEAD..at + ENTRY_HEAD + number(at + ENTRY_HEAD - 4)?;
                 let found: Vec<_> = intact_batches(bytes.get(entry.clone())?).collect();
                 if found.iter().map(|(range, _)| range.len()).sum::<usize>() != entry.len().max(1) {
                     return None;

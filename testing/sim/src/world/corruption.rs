@@ -79,7 +79,8 @@ impl World {
         if extent.flushed < extent.used || self.keep_flushed_offsets(at).is_err() {
             return false;
         }
-        let (kind, from) = (self.fault_rng.below(3), self.fault_rng.below(extent.flushed));
+        let kind = self.fault_rng.below(3);
+        let from = self.fault_rng.below(extent.flushed);
         let length = 1 + self.fault_rng.below(extent.flushed - from);
         let bit = u8::try_from(self.fault_rng.below(8)).unwrap_or(0);
         let disk = self.brokers[at].disk.clone();
@@ -151,7 +152,8 @@ impl World {
     /// Makes the flushed offsets in the write-ahead log durable, as a broker does 100 ms after a flush. If a power loss
     /// took them, no recovery could tell the corruption from a torn write.
     pub(super) fn keep_flushed_offsets(&self, at: usize) -> Result<(), DiskError> {
-        let (disk, dir) = (&self.brokers[at].disk, Path::new(WAL_DIR));
+        let disk = &self.brokers[at].disk;
+        let dir = Path::new(WAL_DIR);
         disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(".journal")).try_for_each(|entry| {
             let file = disk.open(&dir.join(&entry.name), 0)?;
             // After a failed flush, pages can be clean although the disk lacks them.
@@ -187,7 +189,9 @@ impl World {
         let known = contents.partitions.get(&partition).and_then(|state| state.flushed).unwrap_or(0);
         let file = disk.open(path, 0).ok()?;
         let bytes = file.read(0, usize::try_from(file.len()).ok()?).ok()?;
-        let (mut position, mut flushed, mut next) = (0_usize, 0, first);
+        let mut position = 0_usize;
+        let mut flushed = 0;
+        let mut next = first;
         while let Some(header) = bytes.get(position..).and_then(|rest| BatchHeader::parse(rest).ok()) {
             if header.base_offset != next || position + header.size() > bytes.len() {
                 break;

@@ -142,12 +142,16 @@ impl World {
 
     /// Records the start of `process` on machine `at`, and lets its cores begin.
     fn begin(&mut self, at: usize, process: Process) {
-        let (number, key, incarnation) = (process.number(), process.key(), process.incarnation());
+        let number = process.number();
+        let key = process.key();
+        let incarnation = process.incarnation();
         self.trace.line(self.micros(), format_args!("start {number} incarnation {incarnation}"));
         let machine = &mut self.brokers[at];
-        (machine.watermarks, machine.is_damaged) = (Watermarks::default(), false);
+        machine.watermarks = Watermarks::default();
+        machine.is_damaged = false;
         if machine.duty == Duty::Member {
-            (machine.key, machine.cluster_id) = (Some(key), Some(process.cluster_id().to_owned()));
+            machine.key = Some(key);
+            machine.cluster_id = Some(process.cluster_id().to_owned());
             self.history.check(self.epochs.started(key.broker, incarnation));
             self.watch_binding(at);
         }

@@ -60,7 +60,8 @@ impl World {
     pub(super) fn degrade_briefly(&mut self, own: DegradedOptions, length: Micros) {
         let end = self.micros() + length;
         self.trace.line(self.micros(), format_args!("lasting fault {own:?}"));
-        (self.degraded.present, self.history.service.window) = (Some(own), end..end);
+        self.degraded.present = Some(own);
+        self.history.service.window = end..end;
         self.repeat_fault();
         self.later(length, move |world| {
             world.degraded.present = None;
@@ -70,7 +71,9 @@ impl World {
     }
 
     fn degrade(&mut self, own: DegradedOptions) {
-        let (now, at, is_slow) = (self.micros(), own.at, own.slowness_ms() > 0);
+        let now = self.micros();
+        let at = own.at;
+        let is_slow = own.slowness_ms() > 0;
         let length = SETTLE + if is_slow { 3 * WINDOW } else { WINDOW };
         self.trace.line(now, format_args!("lasting fault {own:?}"));
         self.degraded.present = Some(own);
@@ -146,7 +149,8 @@ impl World {
 
     /// The time until which lost packets may hold back a frame of `bytes` on this route.
     pub(super) fn retransmitted_at(&mut self, from: usize, to: usize, bytes: usize) -> Option<Micros> {
-        let (own, end) = (self.degraded.present?, self.history.service.window.end);
+        let own = self.degraded.present?;
+        let end = self.history.service.window.end;
         match own.fault {
             Lasting::BlackHole(routes) if routes.contain(own.at, from, to) && bytes >= PACKET => Some(end),
             Lasting::Lossy(routes, percent) if routes.contain(own.at, from, to) => {
@@ -163,7 +167,8 @@ impl World {
         if !found.is_empty() {
             return self.history.violated("degraded", found.join("; "));
         }
-        (self.degraded.present, self.options.cluster.wire_delay) = (None, NEAR);
+        self.degraded.present = None;
+        self.options.cluster.wire_delay = NEAR;
         self.brokers[own.at].clock.ahead = 0;
         self.brokers[own.at].disk.withdraw(Operation::Flush);
         self.calm();
@@ -173,7 +178,8 @@ impl World {
     }
 
     fn complaints(&self, own: DegradedOptions) -> Vec<String> {
-        let (options, partitions) = (&self.options, self.brokers.len() as u64);
+        let options = &self.options;
+        let partitions = self.brokers.len() as u64;
         let expected = [
             (Work::Write, 2 * partitions),
             (Work::Read, partitions),
@@ -212,7 +218,8 @@ impl World {
     pub(super) fn unreturned_leadership(&self) -> Option<String> {
         let own = self.options.degraded.filter(|own| own.awaits_return)?;
         let process = self.brokers[own.at].process.as_deref()?;
-        let (image, broker) = (process.image(), process.broker());
+        let image = process.image();
+        let broker = process.broker();
         if is_drained(process) {
             return Some(format!("broker {broker} is still drained"));
         }
@@ -226,7 +233,9 @@ impl World {
     /// Adds the lasting fault and the state of each broker to any violation.
     pub(super) fn with_vitals(&self, mut violation: Violation) -> Violation {
         let Some(own) = self.options.degraded else { return violation };
-        let (now, window, has_others) = (self.micros(), &self.history.service.window, !self.options.faults.is_calm());
+        let now = self.micros();
+        let window = &self.history.service.window;
+        let has_others = !self.options.faults.is_calm();
         violation.text.extend([
             format!("\n  {own:?}, where index 0 is broker 1"),
             format!("\n  now {now}, judged {window:?}, ordinary faults before: {has_others}"),
@@ -244,7 +253,8 @@ fn is_drained(process: &Process) -> bool {
 fn describe(machine: &Machine) -> String {
     let broker = machine.broker;
     let Some(process) = machine.process.as_deref() else { return format!("\n  broker {broker} is down") };
-    let (image, vitals) = (process.image(), process.directory().vitals());
+    let image = process.image();
+    let vitals = process.directory().vitals();
     let led = process.views().filter(|view| view.leader_epoch().is_some()).filter_map(|view| {
         let topic = image.topic_by_id(view.partition.topic)?;
         Some(format!("{}-{} ({} in sync)", topic.name, view.partition.partition, view.in_sync()))

@@ -313,7 +313,9 @@ impl World {
         machine.disk_hangs_until = 0;
         PASSING.iter().for_each(|(operation, _)| machine.disk.withdraw(*operation));
         machine.process.iter_mut().for_each(|process| process.refuse_write(false));
-        let (number, armed, faulty) = (machine.number(), machine.power_armed, machine.is_disk_at_fault());
+        let number = machine.number();
+        let armed = machine.power_armed;
+        let faulty = machine.is_disk_at_fault();
         let restart = self.fault_rng.chance(30) && !self.options.faults.is_calm();
         self.resume(number);
         if armed {

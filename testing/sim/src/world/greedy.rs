@@ -32,7 +32,8 @@ pub(super) async fn run(handle: Handle) {
 }
 
 async fn crowd(handle: &Handle, round: u64) -> Option<()> {
-    let (line, mut codes) = (Line::open_as(handle, GREEDY).await, Vec::new());
+    let line = Line::open_as(handle, GREEDY).await;
+    let mut codes = Vec::new();
     cluster_without_topics(&line).await.ok()?;
     for (number, size) in SIZES.into_iter().enumerate() {
         codes.push(join(&line, &format!("{}-{number}", GREEDY.user), size, 600_000).await?);

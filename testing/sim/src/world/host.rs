@@ -44,7 +44,8 @@ impl Host {
         poll: Micros,
         job: impl AsyncFnOnce(&Self) -> Result<T, E> + 'static,
     ) -> Option<T> {
-        let (host, result) = (self.clone(), Rc::new(Cell::new(None)));
+        let host = self.clone();
+        let result = Rc::new(Cell::new(None));
         let slot = Rc::clone(&result);
         self.spawn(async move {
             slot.set(job(&host).await.inspect_err(|error| host.note(format!("fails: {error}"))).ok());
@@ -89,8 +90,10 @@ impl millrace_ask::Clock for Host {
 
 impl World {
     pub(super) fn host(&self, at: usize) -> Option<Host> {
-        let (process, clock) = (self.brokers[at].process.as_deref()?, self.brokers[at].clock);
-        let (handle, directory) = (self.tasks.handle.clone(), Arc::clone(process.directory()));
+        let process = self.brokers[at].process.as_deref()?;
+        let clock = self.brokers[at].clock;
+        let handle = self.tasks.handle.clone();
+        let directory = Arc::clone(process.directory());
         let fence_lock = Rc::clone(&self.brokers[at].fence_lock);
         Some(Host { handle, process: process.number(), clock, directory, fence_lock, since: self.micros() })
     }

@@ -61,7 +61,8 @@ impl World {
                 continue;
             }
             for record in &batch.records {
-                let (job, letters) = (record.value.as_deref().and_then(decode), &mut self.history.jobs.letters);
+                let job = record.value.as_deref().and_then(decode);
+                let letters = &mut self.history.jobs.letters;
                 if has_letters {
                     letters.open.insert((partition, record.offset), Letter { job, may_go: letters.is_exposed });
                 }

@@ -64,7 +64,8 @@ impl World {
             0..5 if !self.brokers[at].off => WAL_DIR,
             _ => METADATA_DIR,
         };
-        let (disk, draw) = (self.brokers[at].disk.clone(), self.fault_rng.number());
+        let disk = self.brokers[at].disk.clone();
+        let draw = self.fault_rng.number();
         let others = if is_victim && self.fault_rng.chance(40) { other_files(&disk) } else { BTreeMap::new() };
         // The kind is drawn first, since index files outnumber all others.
         let kind = others.values().nth(self.fault_rng.number() as usize % others.len().max(1));
@@ -103,7 +104,8 @@ fn contents(disk: &SimDisk, path: &Path) -> Option<Bytes> {
 
 /// Lists every file but the journals and the segments, also the staged ones, by its name without digits.
 fn other_files(disk: &SimDisk) -> BTreeMap<String, Vec<PathBuf>> {
-    let (mut folders, mut kinds) = (vec![PathBuf::new()], BTreeMap::<_, Vec<_>>::new());
+    let mut folders = vec![PathBuf::new()];
+    let mut kinds = BTreeMap::<_, Vec<_>>::new();
     while let Some(folder) = folders.pop() {
         for entry in disk.list(&folder).unwrap_or_default() {
             let path = folder.join(&entry.name);

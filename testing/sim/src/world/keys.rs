@@ -36,7 +36,8 @@ impl World {
             && let Some(partition) = { process.views().find_map(|view| view.leader_epoch().map(|_| view.partition)) }
         {
             // With open routes to the leader, the answers to its last probe are among the delayed news.
-            let (length, is_deaf) = (self.fault_rng.between(400_000, 900_000), self.fault_rng.chance(30));
+            let length = self.fault_rng.between(400_000, 900_000);
+            let is_deaf = self.fault_rng.chance(30);
             self.delay_news(at, partition, length);
             self.block(|from, to| from == at || (to == at && is_deaf), |_| length);
             self.history.coverage.count(Case::Deposed, true);
@@ -69,13 +70,16 @@ impl World {
             return;
         }
         let (Some(view), Some(raft)) = (process.view(partition), process.consensus(partition)) else { return };
-        let (now, history) = (self.now.instant.as_micros(), &mut self.history);
+        let now = self.now.instant.as_micros();
+        let history = &mut self.history;
         if raft.status().role == RoleKind::Leader {
             history.keys.leases.elected.entry(raft.epoch()).or_insert(now);
         }
         for batch in ledger::read(&view.log, history.keys.log.end..view.log.high_watermark()).unwrap_or_default() {
             for (record, headers) in batch.records.iter().zip(&batch.headers) {
-                let (offset, change, keys) = (record.offset, Change::of(record, headers), &mut history.keys);
+                let offset = record.offset;
+                let change = Change::of(record, headers);
+                let keys = &mut history.keys;
                 self.trace.line(now, format_args!("key {offset} of {:?}: {change:?}", batch.producer));
                 history.coverage.count(Case::LeaseEnd, change.is_expiry());
                 let result = if change.is_expiry() {

@@ -65,7 +65,9 @@ impl Line {
 
 impl Brokers for Line {
     fn ask(&self, to: Target, request: RequestKind) -> Boxed<'_, Response> {
-        let (way, seat, outbox) = (self.way, self.seat, Rc::clone(&self.outbox));
+        let way = self.way;
+        let seat = self.seat;
+        let outbox = Rc::clone(&self.outbox);
         Box::pin(self.handle.wait(move |world, promise| {
             if way == Way::Link && world.adoption.is_cut_off {
                 let error = ClientError::Disconnected { address: "the source".into() };
@@ -79,7 +81,8 @@ impl Brokers for Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
-        let (way, seat) = (self.way, self.seat);
+        let way = self.way;
+        let seat = self.seat;
         self.handle.act(move |world| world.network_of(way).dismiss(seat));
     }
 }
@@ -102,12 +105,15 @@ impl World {
 
     fn open_line(&mut self, way: Way, account: Account) -> Line {
         let link = self.newest.as_deref().and_then(|image| image.link()).filter(|_| way == Way::Link);
-        let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.tasks.handle.clone());
+        let cluster_id = link.map(|link| link.cluster_id.clone());
+        let handle = self.tasks.handle.clone();
         let is_scripted = way != Way::Here && self.adoption.source.cluster.is_none();
         let world = self.network_of(way);
         let mut config = client_config(&mut world.rng, "adoption", &world.options);
-        (config.request_timeout, config.metadata_max_age) = (Duration::from_millis(700), Duration::from_secs(600));
-        (config.reconnect_backoff, config.retry_backoff) = (Duration::from_millis(50), Duration::from_millis(50));
+        config.request_timeout = Duration::from_millis(700);
+        config.metadata_max_age = Duration::from_secs(600);
+        config.reconnect_backoff = Duration::from_millis(50);
+        config.retry_backoff = Duration::from_millis(50);
         if is_scripted {
             config.bootstrap = vec![format!("{SCRIPT_HOST}:9092")];
         }

@@ -91,7 +91,8 @@ impl World {
     pub(super) fn membership_mismatch(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             let process = machine.process.as_deref()?;
-            let (key, image) = (process.key(), process.image());
+            let key = process.key();
+            let image = process.image();
             if image.broker(key.broker).is_none_or(|registered| registered.directory != key.directory) {
                 return Some(format!("the directory of {key} is not registered"));
             }

@@ -33,7 +33,8 @@ impl World {
     pub(super) fn plan_noise(&mut self, noise: Noise) {
         // The administrator has the first seat, and nothing left to do.
         self.dismiss(0);
-        let (now, special) = (self.micros(), self.fault_rng.between(1, SLOTS - 1));
+        let now = self.micros();
+        let special = self.fault_rng.between(1, SLOTS - 1);
         let mut next = WARM_UP;
         self.history.noise.exposed = Some(0..0);
         for slot in 0..SLOTS {
@@ -54,7 +55,8 @@ impl World {
             }
         }
         let window = now + WARM_UP..now + next + AFTERMATH;
-        (self.history.noise.window, self.history.service.flawless) = (window.clone(), window);
+        self.history.noise.window = window.clone();
+        self.history.service.flawless = window;
         self.later(WARM_UP, Self::check_quiet);
         self.later(next + AFTERMATH, Self::calm);
     }
@@ -63,7 +65,8 @@ impl World {
         let length = self.fault_rng.pick(&[LONGEST / 5, LONGEST / 2, LONGEST, LONGEST]);
         let length = self.fault_rng.between(length * 3 / 4, length);
         for _ in 0..self.fault_rng.pick(&[1, 1, 1, 1, 2]) {
-            let (at, kind) = (self.any_machine(), self.fault_rng.below(5));
+            let at = self.any_machine();
+            let kind = self.fault_rng.below(5);
             self.trace.line(self.micros(), format_args!("noise {kind} at index {at} for {length}"));
             match kind {
                 0 | 1 => self.pause(at, length),
@@ -120,7 +123,8 @@ impl World {
         let now = self.micros();
         self.trace.line(now, format_args!("index {at} stalls for {millis} ms"));
         self.pause(at, 1_000 * millis);
-        (self.history.noise.window.end, self.history.service.flawless.end) = (now, now);
+        self.history.noise.window.end = now;
+        self.history.service.flawless.end = now;
         // Responses that are on their way still arrive.
         self.history.noise.exposed.iter_mut().for_each(|exposed| exposed.end = now + 1_000);
     }

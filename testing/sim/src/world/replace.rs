@@ -80,7 +80,8 @@ impl World {
     /// promises which the snapshot lacks are needed for majorities.
     fn take_snapshot(&mut self, at: usize, replaced: Replaced) -> Replacement {
         let machine = &self.brokers[at];
-        let (broker, disk) = (machine.broker, machine.disk.crash(CrashKind::Power));
+        let broker = machine.broker;
+        let disk = machine.disk.crash(CrashKind::Power);
         disk.set_capacity(None);
         if !machine.is_ready()
             || (replaced == Replaced::MarkedSnapshot && restored::mark(&disk, Evidence::Copied).is_err())
@@ -190,7 +191,8 @@ impl World {
         if machine.duty == Duty::Member {
             self.epochs.forget(broker);
         }
-        (machine.disk, machine.cluster_id) = (disk, None);
+        machine.disk = disk;
+        machine.cluster_id = None;
         if let Some(key) = machine.key.take() {
             self.gone.insert(key);
             self.ghosts.values_mut().for_each(|ghost| drop(ghost.held.remove(&key)));
@@ -200,7 +202,8 @@ impl World {
         machine.opened_in.clear();
         machine.unflushable.clear();
         machine.missed_starts.clear();
-        (machine.disk_fault, machine.earlier_disk_fault) = (false, false);
+        machine.disk_fault = false;
+        machine.earlier_disk_fault = false;
     }
 }
 

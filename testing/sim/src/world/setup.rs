@@ -56,7 +56,9 @@ impl World {
         trace.line(0, format_args!("seed {seed} {options}"));
         let plan = FaultPlan { write_back_percent: options.write_back_percent, ..FaultPlan::default() };
         let queue = Queue::new(rng.split());
-        let (port_rng, fault_rng, net_rng) = (rng.split(), rng.split(), rng.split());
+        let port_rng = rng.split();
+        let fault_rng = rng.split();
+        let net_rng = rng.split();
         let ids = 1..=i32::try_from(options.cluster.brokers).unwrap_or(1);
         let mut brokers: Vec<Machine> =
             ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(rng.number(), plan.clone()))).collect();

@@ -143,8 +143,8 @@ impl World {
         self.history.deliveries.is_upgrading = self.was_upgrading(self.now.wall - 5_000);
         let History { deliveries, ledgers, parts, .. } = &mut self.history;
         self.trace.line(now, format_args!("share {part} {state}"));
-        let (log, facts) =
-            (parts.entry(part.clone()).or_default(), facts(&self.options, &part, ledgers, deliveries.wall));
+        let log = parts.entry(part.clone()).or_default();
+        let facts = facts(&self.options, &part, ledgers, deliveries.wall);
         let result = deliveries.commit(&part, log, state, own, facts, now);
         self.history.check(result);
     }
@@ -175,7 +175,8 @@ fn closing_member(mut frame: Bytes) -> Option<String> {
         let length = usize::from(frame.try_get_u8().ok()?).checked_sub(1)?;
         (length <= frame.len()).then(|| frame.split_to(length))
     };
-    let (_group, member) = (text()?, text()?);
+    let _group = text()?;
+    let member = text()?;
     frame.try_get_i32().ok().filter(|epoch| *epoch == -1)?;
     String::from_utf8(member.to_vec()).ok()
 }
@@ -187,6 +188,7 @@ fn facts<'a>(
     ledgers: &'a BTreeMap<Part, Ledger>,
     wall: Timestamp,
 ) -> Option<Facts<'a>> {
-    let (is_scheduled, has_jumps) = (options.delay_ms(&part.topic).is_some(), options.faults.clock_ms > 0);
+    let is_scheduled = options.delay_ms(&part.topic).is_some();
+    let has_jumps = options.faults.clock_ms > 0;
     Some(Facts { part, ledger: ledgers.get(part)?, own: options.queue()?, is_scheduled, wall, has_jumps })
 }

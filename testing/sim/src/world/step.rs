@@ -173,7 +173,9 @@ impl World {
         at: usize,
         act: impl FnOnce(&mut Process, &mut Port<'_>) -> T,
     ) -> Option<T> {
-        let (moment, echo_percent, flush_penalty) = (self.micros(), self.echo_percent(), self.flush_penalty(at));
+        let moment = self.micros();
+        let echo_percent = self.echo_percent();
+        let flush_penalty = self.flush_penalty(at);
         let machine = &mut self.brokers[at];
         let mut process = machine.process.take()?;
         let mut port = Port {
@@ -194,7 +196,8 @@ impl World {
         };
         let result = act(&mut process, &mut port);
         process.work(&mut port);
-        let (sent, number) = (process.take_sent(), process.number());
+        let sent = process.take_sent();
+        let number = process.number();
         machine.process = Some(process);
         if machine.power_went_off() {
             machine.record_truncations();

@@ -61,7 +61,8 @@ impl World {
     /// Checks the high watermark and leader epoch in the replica's read view.
     fn watch_view(&mut self, at: usize, partition: TopicPartition) {
         let Some(process) = &self.brokers[at].process else { return };
-        let (number, broker) = (process.number(), process.broker());
+        let number = process.number();
+        let broker = process.broker();
         let Some(view) = process.view(partition).cloned() else { return };
         let votes_alone = process.consensus(partition).is_some_and(|raft| raft.configuration().voters.len() == 1);
         let follows = self.options.copies() > 1 && view.leader_epoch().is_none();
@@ -72,7 +73,8 @@ impl World {
             let result = self.brokers[at].watermarks.check(partition, view.log.high_watermark());
             self.history.check(result);
         }
-        let (intact, epoch) = (view.readable_end() == i64::MAX, view.leader_epoch());
+        let intact = view.readable_end() == i64::MAX;
+        let epoch = view.leader_epoch();
         if let Some(epoch) = epoch {
             self.watch_coordinator(at, partition, epoch);
         }
@@ -155,7 +157,8 @@ impl World {
         let part = self.names.get(&partition).cloned();
         let machine = &self.brokers[at];
         let Some(raft) = machine.process.as_deref().and_then(|process| process.consensus(partition)) else { return };
-        let (status, latest) = (raft.status(), raft.latest());
+        let status = raft.status();
+        let latest = raft.latest();
         let Some(mirror) = machine.mirrors.get(&partition) else { return };
         let ghost = self.ghosts.entry(partition).or_default();
         let elected = election::check(ghost, status.epoch, machine.number());
@@ -187,7 +190,8 @@ impl World {
                     self.history.reached.excused = excused;
                 }
                 if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses || is_forced) {
-                    (ledger.valid_from, ledger.was_tiered) = (status.epoch, self.options.tiered.is_some() || is_forced);
+                    ledger.valid_from = status.epoch;
+                    ledger.was_tiered = self.options.tiered.is_some() || is_forced;
                 }
             }
         }
@@ -240,7 +244,8 @@ impl World {
         if !self.options.is_cluster() || self.phase != Phase::Healing {
             return;
         }
-        let (leaders, now) = (self.leaders(), self.micros());
+        let leaders = self.leaders();
+        let now = self.micros();
         self.leaderless.retain(|part, _| !leaders.contains_key(part));
         let intact = self.history.parts.iter().filter(|(_, known)| !known.corrupt).map(|(part, _)| part);
         for part in intact.filter(|part| !leaders.contains_key(*part)) {

@@ -120,10 +120,12 @@ impl World {
     /// Queues `bytes` for transmission at the connection's bandwidth. Returns the time until the last byte is sent.
     /// During a long transmission, the receiver gets progress events.
     fn transmit(&mut self, link: LinkId, accepted: bool, from: usize, to: usize, bytes: usize) -> Micros {
-        let (now, (bandwidth, until)) = (self.micros(), self.bandwidth(from, to));
+        let now = self.micros();
+        let (bandwidth, until) = self.bandwidth(from, to);
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|_| bandwidth > 0) else { return 0 };
         let is_blocked = self.wires.blocked.contains_key(&(from, to));
-        let (dead, end) = (cable.dead, &mut cable.ends[usize::from(accepted)]);
+        let dead = cable.dead;
+        let end = &mut cable.ends[usize::from(accepted)];
         let begins = end.sent.max(now);
         end.sent = (begins + bytes as u64 * 1_000_000 / bandwidth).min(until.max(begins));
         let leaves = end.sent;
@@ -142,7 +144,8 @@ impl World {
         let sent = self.wires.cables.get(&link).map_or(0, |cable| cable.ends[usize::from(accepted)].sent);
         let earliest = sent.max(self.micros()) + self.wire_delay();
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|cable| !cable.dead) else { return };
-        let (from, to) = (cable.ends[usize::from(!accepted)].at, cable.ends[usize::from(accepted)].at);
+        let from = cable.ends[usize::from(!accepted)].at;
+        let to = cable.ends[usize::from(accepted)].at;
         let end = &mut cable.ends[usize::from(accepted)];
         if self.wires.blocked.contains_key(&(from, to)) {
             end.held.push_back(wire);
@@ -189,7 +192,8 @@ impl World {
             return self.dial_fails(process, broker, channel, attempt, false);
         }
         self.wires.next += 1;
-        let (link, from) = (self.wires.next, (process, self.brokers[at].broker));
+        let link = self.wires.next;
+        let from = (process, self.brokers[at].broker);
         let delay = self.wire_delay();
         let dial = Dial { link, from, machines: (at, to), to: broker, channel, attempt };
         self.after(delay, Happening::Wire(Wire::Dial(dial)));
@@ -209,7 +213,8 @@ impl World {
     fn write_wire(&mut self, link: LinkId, side: bool, frame: Bytes) {
         let bytes = frame.len() + 4;
         let Some(cable) = self.wires.cables.get(&link) else { return };
-        let (own, to) = (cable.ends[usize::from(side)].at, cable.ends[usize::from(!side)].at);
+        let own = cable.ends[usize::from(side)].at;
+        let to = cable.ends[usize::from(!side)].at;
         let on_the_way = self.put_on_wire(link, side, frame);
         let written = Wire::Written { link, accepted: side, bytes };
         // On a blocked route, `sockets_take` models a socket buffer with free space: the write still completes.
@@ -225,8 +230,11 @@ impl World {
     /// Sends a frame. Returns the time until its last byte is sent.
     fn put_on_wire(&mut self, link: LinkId, side: bool, frame: Bytes) -> Micros {
         let Some(cable) = self.wires.cables.get(&link) else { return 0 };
-        let (own, other) = (cable.ends[usize::from(side)].at, &cable.ends[usize::from(!side)]);
-        let (to, other_open, is_dead) = (other.at, other.open, cable.dead);
+        let own = cable.ends[usize::from(side)].at;
+        let other = &cable.ends[usize::from(!side)];
+        let to = other.at;
+        let other_open = other.open;
+        let is_dead = cable.dead;
         let on_the_way = self.transmit(link, !side, own, to, frame.len() + 4);
         if let Some(until) = self.retransmitted_at(own, to, frame.len() + 4)
             && let Some(cable) = self.wires.cables.get_mut(&link)
@@ -407,7 +415,8 @@ impl World {
 
     /// Blocks routes between machines for a while.
     pub(super) fn block_routes(&mut self, at: usize) {
-        let (count, kind) = (self.brokers.len(), self.fault_rng.below(5));
+        let count = self.brokers.len();
+        let kind = self.fault_rng.below(5);
         let other = self.any_machine();
         let group: Vec<bool> = (0..count).map(|_| self.fault_rng.chance(50)).collect();
         let is_blocked = |from: usize, to: usize| match kind {
@@ -432,7 +441,8 @@ impl World {
         length: impl FnOnce(&mut SeededRng) -> Micros,
     ) {
         self.wires.outages += 1;
-        let (outage, count) = (self.wires.outages, self.brokers.len());
+        let outage = self.wires.outages;
+        let count = self.brokers.len();
         for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
             if from != to && is_blocked(from, to) {
                 self.wires.blocked.insert((from, to), outage);
@@ -458,7 +468,8 @@ impl World {
         let mut waiting = Vec::new();
         for (link, cable) in &mut self.wires.cables {
             for side in [false, true] {
-                let (from, to) = (cable.ends[usize::from(!side)].at, cable.ends[usize::from(side)].at);
+                let from = cable.ends[usize::from(!side)].at;
+                let to = cable.ends[usize::from(side)].at;
                 if !self.wires.blocked.contains_key(&(from, to)) {
                     waiting.extend(cable.ends[usize::from(side)].held.drain(..).map(|wire| (*link, side, wire)));
                 }

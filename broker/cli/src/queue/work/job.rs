@@ -97,7 +97,8 @@ impl Job {
             self.report(why);
             return Ok("release");
         }
-        let (mut since, mut ttl) = (self.since, ttl_of(&self.document));
+        let mut since = self.since;
+        let mut ttl = ttl_of(&self.document);
         if uptime()? > since + ttl / 5 {
             // The lock has begun at an unknown time of a slow take.
             let Ok(renewed) = self.renew(link).await else { return Ok("return") };
@@ -151,7 +152,8 @@ impl Job {
 
     /// Renews the lock until it is lost.
     async fn keep(&self, link: &Link, watchdog: &Watchdog, since: Duration, ttl: Duration) {
-        let (mut is_failing, mut of_lock) = (false, Deadlines::of(since, ttl));
+        let mut is_failing = false;
+        let mut of_lock = Deadlines::of(since, ttl);
         loop {
             sleep((ttl / if is_failing { 50 } else { 5 }).clamp(RETRY, LONGEST_PAUSE)).await;
             let renewed = self.renew(link).await;
@@ -186,7 +188,9 @@ impl Job {
     }
 
     fn variables(&self, args: &WorkArgs) -> Vec<(String, String)> {
-        let (mut all, mut room, job) = (Vec::new(), VARIABLES_BYTES, &self.document);
+        let mut all = Vec::new();
+        let mut room = VARIABLES_BYTES;
+        let job = &self.document;
         let mut add = |name: &str, value: Option<&str>| {
             let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
             let name = format!("MILLRACE_JOB_{name}");
@@ -232,7 +236,8 @@ mod tests {
     #[test]
     fn an_outage_ends_only_a_job_with_an_order_or_at_its_limit() {
         for (is_ordered, left, ends) in [(false, 30, false), (false, 29, true), (true, 30, true)] {
-            let (since, left) = (Duration::ZERO, Duration::from_secs(left));
+            let since = Duration::ZERO;
+            let left = Duration::from_secs(left);
             let job = Job { document: json!({"ordered": is_ordered, "ttl_ms": 30_000}), since };
             assert_eq!(json!(job.deadlines(since, left)) == json!(Deadlines::of(since, left)), ends);
         }

@@ -65,7 +65,8 @@ pub(super) fn work(flags: &AdminFlags, args: &WorkArgs) -> CliResult {
         if args.ttl.is_some_and(|ttl| ttl < TTL_MIN) {
             return Err(CliError::new(format!("a command needs a --ttl of at least {TTL_MIN:?}")));
         }
-        let (mut signals, stops) = (Signals::listen()?, Cell::new(false));
+        let mut signals = Signals::listen()?;
+        let stops = Cell::new(false);
         let insisted = async {
             let signal = signals.wait().await;
             stops.set(true);

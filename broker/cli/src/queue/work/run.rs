@@ -29,11 +29,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Works until a limit is reached or the worker `stops`. The running jobs finish also after an error.
 pub(super) async fn run(flags: &AdminFlags, args: &WorkArgs, stops: &Cell<bool>) -> Result<(), CliError> {
     // A broker answers the requests of a connection in turn, and a slow take must not delay a renewal.
-    let (takes, locks) = (Link::open(flags, &args.group).await?, Link::open(flags, &args.group).await?);
+    let takes = Link::open(flags, &args.group).await?;
+    let locks = Link::open(flags, &args.group).await?;
     takes.check().await?;
     let mut running = FuturesUnordered::<LocalBoxFuture<'_, Result<(), CliError>>>::new();
     let mut left = args.max_jobs.unwrap_or(u64::MAX);
-    let (mut failure, mut is_failing) = (None, false);
+    let mut failure = None;
+    let mut is_failing = false;
     let mut note = |ended: Result<(), CliError>| {
         if let Err(error) = ended {
             stops.set(true);
@@ -79,7 +81,8 @@ async fn take(link: &Link, args: &WorkArgs, max: u64, may_exit: bool) -> Result<
     if max == 0 {
         return Ok(Some(Vec::new()));
     }
-    let (since, ttl) = (uptime()?, args.ttl.map(|ttl| format!("{}ms", ttl.as_millis())));
+    let since = uptime()?;
+    let ttl = args.ttl.map(|ttl| format!("{}ms", ttl.as_millis()));
     let mut taken = link.ask("/take", Some(json!({"max": max, "wait": "0", "ttl": ttl}))).await?;
     let Some(Value::Array(jobs)) = taken.get_mut("jobs").map(Value::take) else {
         return Err(CliError::new("this release cannot read the broker's response"));

@@ -30,7 +30,8 @@ pub(crate) struct KeyWritten {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    let (reads, writes) = (RouteAccess::Topic(Operation::Read), RouteAccess::Topic(Operation::Write));
+    let reads = RouteAccess::Topic(Operation::Read);
+    let writes = RouteAccess::Topic(Operation::Write);
     vec![Route::new(get_key, reads), Route::new(put_key, writes), Route::new(delete_key, writes)]
 }
 

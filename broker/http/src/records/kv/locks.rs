@@ -35,7 +35,8 @@ pub(crate) struct LockGrant {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    let (reads, writes) = (RouteAccess::Topic(Operation::Read), RouteAccess::Topic(Operation::Write));
+    let reads = RouteAccess::Topic(Operation::Read);
+    let writes = RouteAccess::Topic(Operation::Write);
     vec![Route::new(observe, reads), Route::new(hold, writes), Route::new(release, writes)]
 }
 
@@ -71,7 +72,8 @@ async fn hold(caller: Caller, request: HttpRequest, payload: Payload) -> Result<
     let (kv_store, parameters) = open(caller, &request)?;
     let ttl = parameters.duration("ttl", LEASE_RANGE_MS)?;
     let ttl = ttl.ok_or_else(|| ApiError::bad(&"a lock needs a time to live, such as ?ttl=10s"))?;
-    let (key, wait) = (parameters.key()?, parameters.duration("wait", 0..=MAX_WAIT_MS)?.unwrap_or_default());
+    let key = parameters.key()?;
+    let wait = parameters.duration("wait", 0..=MAX_WAIT_MS)?.unwrap_or_default();
     if holder.is_empty() {
         return Err(ApiError::bad(&"the body must name the holder, also in a renewal"));
     }

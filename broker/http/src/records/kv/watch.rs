@@ -30,7 +30,8 @@ pub(super) fn routes() -> Vec<Route> {
 async fn watch(caller: Caller, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     let (kv_store, parameters) = open(caller.clone(), &request)?;
     let [key, prefix] = ["key", "prefix"].map(|name| parameters.bytes(name).map(Vec::from));
-    let (filter, from) = (Filter { key, prefix, ..Filter::default() }, parameters.number("from", 0..=i64::MAX)?);
+    let filter = Filter { key, prefix, ..Filter::default() };
+    let from = parameters.number("from", 0..=i64::MAX)?;
     let watch = Subscription::to_keys(kv_store, filter, from, last_event_id(&request)).await?;
     stream(caller, request, watch).await
 }

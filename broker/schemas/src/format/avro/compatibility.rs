@@ -39,7 +39,8 @@ impl<'a> Walk<'a> {
     }
 
     fn pair(&mut self, own: Typed<'a>, other: Typed<'a>, path: &str) -> Result<(), SchemaError> {
-        let (reader, writer) = (own.get(), other.get());
+        let reader = own.get();
+        let writer = other.get();
         match (reader, writer) {
             (_, Type::Union(branches)) => {
                 branches.iter().try_for_each(|&branch| self.visit(own, other.part(branch), path))?;
@@ -58,7 +59,8 @@ impl<'a> Walk<'a> {
             }
             _ if !resolves(reader, writer) => {
                 let hint = if reader.label().0 == writer.label().0 { ", since it has no alias for it" } else { "" };
-                let (reader, writer) = (reader.describe(), writer.describe());
+                let reader = reader.describe();
+                let writer = writer.describe();
                 self.found.add(path, format!("the reader's {reader} cannot read the writer's {writer}{hint}"));
             }
             (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
@@ -69,7 +71,8 @@ impl<'a> Walk<'a> {
                 self.budget.spend(reader.set.len() + writer.set.len())?;
                 let lacking: Vec<&str> = writer.set.difference(&reader.set).take(10).map(String::as_str).collect();
                 if !lacking.is_empty() {
-                    let (name, lacking) = (&name.full, lacking.join(", "));
+                    let name = &name.full;
+                    let lacking = lacking.join(", ");
                     self.found.add(path, format!("the reader's enum {name} lacks {lacking} and has no default"));
                 }
             }
@@ -135,7 +138,8 @@ fn resolves(reader: &Type, writer: &Type) -> bool {
 
 /// Namespaces do not count for a name, but they do for an alias.
 fn answers_to(reader: &Name, full: &str) -> bool {
-    let ((own_namespace, own), (namespace, simple)) = (split(&reader.full), split(full));
+    let (own_namespace, own) = split(&reader.full);
+    let (namespace, simple) = split(full);
     own == simple
         || if namespace == own_namespace {
             reader.aliases.contains(simple)

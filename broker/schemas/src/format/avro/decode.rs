@@ -44,7 +44,8 @@ impl Decoder<'_> {
             }
             Type::Union(branches) => {
                 let branch = typed.part(*pick(branches, self.input.zigzag()?, "a union has no branch")?);
-                let (start, own) = (self.output.position(), branch.get().json_kind());
+                let start = self.output.position();
+                let own = branch.get().json_kind();
                 self.value(branch, depth)?;
                 // NaN and a time outside of a day have the form of another type.
                 let shown = self.output.kind_at(start);

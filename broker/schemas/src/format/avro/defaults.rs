@@ -15,7 +15,8 @@ pub(super) fn check(model: &Model) -> Result<(), SchemaError> {
             if let Some(default) = &field.default
                 && !fits(model.at(field.type_id), &json_text::parse(default)?, &mut budget)?
             {
-                let (record, expected) = (&name.full, model.types[field.type_id].describe());
+                let record = &name.full;
+                let expected = model.types[field.type_id].describe();
                 let cause = format!("the default of {record}.{} is {default}, which is no {expected}", field.name);
                 return Err(SchemaError::invalid(cause));
             }

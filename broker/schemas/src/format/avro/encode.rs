@@ -102,7 +102,8 @@ impl Encoder<'_> {
             return Err(error.in_member(unknown.map_or("", String::as_str)));
         }
         for field in fields {
-            let (typed, was_default) = (own.part(field.type_id), self.is_default);
+            let typed = own.part(field.type_id);
+            let was_default = self.is_default;
             let written = match (members.get(&field.name), &field.default) {
                 (Some(datum), _) => self.value(typed, datum, depth + 1),
                 (None, Some(default)) => {
@@ -127,7 +128,8 @@ impl Encoder<'_> {
     ) -> CheckedDatum<CheckedDatum<Vec<u8>>> {
         let start = self.bytes.len();
         self.long(index as i64);
-        let (outcome, bytes) = (self.value(branch, datum, depth), self.bytes.split_off(start));
+        let outcome = self.value(branch, datum, depth);
+        let bytes = self.bytes.split_off(start);
         match outcome {
             Err(limit) if limit.reach().is_none() => Err(limit),
             outcome => Ok(outcome.map(|()| bytes)),
@@ -138,7 +140,9 @@ impl Encoder<'_> {
     fn union(&mut self, own: Typed<'_>, branches: &[TypeId], datum: &Datum<'_>, depth: usize) -> CheckedDatum {
         self.budget.spend(branches.len())?;
         let all = || branches.iter().map(|id| own.part(*id)).enumerate();
-        let (mut fitting, mut faults, mut named) = (Vec::new(), Vec::new(), None);
+        let mut fitting = Vec::new();
+        let mut faults = Vec::new();
+        let mut named = None;
         if let (Datum::Object(members), false) = (datum, self.is_default)
             && let (Some((name, inner)), 1) = (members.first_key_value(), members.len())
             && let Some((index, branch)) = (all().find(|(_, one)| one.get().branch_name() == name))
@@ -154,7 +158,8 @@ impl Encoder<'_> {
             }
         }
         if let (Datum::Object(_), [(first, _), (second, _), ..], false) = (datum, &fitting[..], self.is_default) {
-            let (first, second) = (first.branch_name(), second.branch_name());
+            let first = first.branch_name();
+            let second = second.branch_name();
             return Err(SchemaError::field(format!("it fits {first} and {second}: write {{\"{first}\": ...}}")));
         }
         let best = fitting.into_iter().min_by_key(|(kind, _)| if self.is_default { 0 } else { distance(kind, datum) });
@@ -227,7 +232,8 @@ impl Encoder<'_> {
                 Ok([vec![sign; padding], decimal.unscaled].concat())
             }
             Some(Logical::BigDecimal) => {
-                let (decimal, mut bytes) = (datum.decimal(None, i64::MAX)?, Vec::new());
+                let decimal = datum.decimal(None, i64::MAX)?;
+                let mut bytes = Vec::new();
                 put_varint(&mut bytes, zigzag(decimal.unscaled.len() as i64));
                 bytes.extend(decimal.unscaled);
                 put_varint(&mut bytes, zigzag(decimal.scale));
@@ -276,7 +282,8 @@ fn time(text: &str, logical: Logical) -> Result<i128, String> {
         }
         _ => return logical::read_date(text).ok_or_else(|| "a date such as 2026-01-31".to_owned()),
     };
-    let (nanos, step) = (nanos.ok_or(form)?, NANOS_PER_SECOND / i128::from(per_second));
+    let nanos = nanos.ok_or(form)?;
+    let step = NANOS_PER_SECOND / i128::from(per_second);
     if nanos % step == 0 {
         Ok(nanos / step)
     } else {

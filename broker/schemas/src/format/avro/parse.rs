@@ -18,7 +18,8 @@ type Object = Map<String, Value>;
 type Parsed<T> = Result<T, SchemaError>;
 
 pub(in crate::format) fn parse(text: &str, references: &[&Arc<Model>], strict: bool) -> Parsed<Model> {
-    let (mut parser, mut json) = (Parser { model: Model::default(), references, strict }, json_text::parse(text)?);
+    let mut parser = Parser { model: Model::default(), references, strict };
+    let mut json = json_text::parse(text)?;
     let root = parser.any(&mut json, "")?;
     if strict {
         defaults::check(&parser.model)?;
@@ -53,7 +54,8 @@ impl<'a> Parser<'a> {
             Value::String(name) => self.by_name(name, namespace, None),
             Value::Array(branches) => self.union(branches, namespace),
             Value::Object(object) => {
-                let (first, id) = (self.model.types.len(), self.object(object, namespace)?);
+                let first = self.model.types.len();
+                let id = self.object(object, namespace)?;
                 if id >= first {
                     self.model.marks[id] =
                         [false, true].map(|is_normal| resolved::mark(&self.model.types[id], object, is_normal));

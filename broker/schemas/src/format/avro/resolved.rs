@@ -40,7 +40,9 @@ pub(super) fn mark(own: &Type, object: &Map<String, Value>, is_normal: bool) -> 
 
 /// Returns the fingerprint of the resolved form, without building it. With `is_normal`, it is as Java prints it.
 pub(in crate::format) fn fingerprint(model: &Model, is_normal: bool) -> u128 {
-    let (mut hash, mut open, mut seen) = (Fingerprint::default(), vec![model.at(model.root)], BTreeSet::new());
+    let mut hash = Fingerprint::default();
+    let mut open = vec![model.at(model.root)];
+    let mut seen = BTreeSet::new();
     while let Some(typed) = open.pop() {
         let (kind, name) = typed.get().label();
         hash.add(name);

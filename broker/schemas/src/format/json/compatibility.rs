@@ -102,7 +102,9 @@ impl<'a> Comparison<'a> {
 
     /// Adds subschemas of the writer to a case, with those of their `$ref` and `allOf`.
     fn narrow(&mut self, case: &Case<'a>, more: &[NodeId]) -> Result<Case<'a>, SchemaError> {
-        let (mut case, mut waiting, writers) = (case.clone(), more.to_vec(), self.writers);
+        let mut case = case.clone();
+        let mut waiting = more.to_vec();
+        let writers = self.writers;
         while let Some(id) = waiting.pop() {
             self.budget.spend(1 + case.nodes.len() / 8)?;
             if case.nodes.iter().all(|(known, _)| *known != id) {
@@ -135,7 +137,8 @@ impl<'a> Comparison<'a> {
         }
         let mut part = case.clone();
         for (kind, value) in self.parts(case)? {
-            (part.kind, part.value) = (kind, value);
+            part.kind = kind;
+            part.value = value;
             found.extend(self.accepts(reader, &part, depth)?.0);
         }
         Ok(found)
@@ -212,7 +215,8 @@ impl<'a> Comparison<'a> {
         for SubschemaPair { reader, writers, subject } in pairings {
             let is_open = writers.iter().all(|&writer| self.writers[writer].accepts_all());
             let inner = self.includes(reader, writers, depth + 1)?;
-            let (path, is_closed) = (&self.readers[reader].path, self.readers[reader].kinds == 0);
+            let path = &self.readers[reader].path;
+            let is_closed = self.readers[reader].kinds == 0;
             match (inner.0.is_empty(), is_closed, is_open) {
                 (true, ..) => {}
                 (_, true, _) => found.add(path, format!("the reader's closed content model excludes {subject}")),
@@ -227,7 +231,8 @@ impl<'a> Comparison<'a> {
 
     /// One branch must accept the whole case. As in Confluent's registry, a `oneOf` may gain branches.
     fn choice(&mut self, reader: &'a Node, keyword: &str, case: &Case<'a>, depth: usize) -> Found {
-        let (branches, readers) = (reader.list(keyword), self.readers);
+        let branches = reader.list(keyword);
+        let readers = self.readers;
         self.budget.spend(branches.len())?;
         let mut found = Violations::default();
         let fitting: Vec<NodeId> =

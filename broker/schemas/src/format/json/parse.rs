@@ -207,7 +207,8 @@ impl<'a> Parser<'a> {
             Some((json, resource.clone()))
         });
         let Some((json, scope)) = found else {
-            let (path, target) = (&self.nodes[link.from].path, link.target);
+            let path = &self.nodes[link.from].path;
+            let target = link.target;
             return Err(SchemaError::invalid(format!("{path}: {target:?} is neither in the schema nor referenced")));
         };
         // The root's `$id` is applied already, and a relative one must not be applied twice.

@@ -23,9 +23,12 @@ impl<'a> SchemaEquality<'a> {
 
     pub(super) fn same(&mut self, start: (NodeId, NodeId), budget: &mut Budget) -> Result<bool, SchemaError> {
         // Each pair has the index of the pair that leads to it.
-        let (mut pairs, mut seen, mut next) = (vec![(start, None)], BTreeSet::new(), 0);
+        let mut pairs = vec![(start, None)];
+        let mut seen = BTreeSet::new();
+        let mut next = 0;
         while let Some(&(pair, parent)) = pairs.get(next) {
-            let (first, second) = (&self.first[pair.0], &self.second[pair.1]);
+            let first = &self.first[pair.0];
+            let second = &self.second[pair.1];
             let known = self.known.get(&pair).copied();
             let is_read = known.is_none() && first.shape.len() == second.shape.len();
             let reading = if is_read { first.shape.len() / BYTES_PER_STEP } else { 0 };

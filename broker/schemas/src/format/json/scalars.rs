@@ -78,7 +78,8 @@ pub(super) fn integer(number: &Value) -> Option<i128> {
 }
 
 fn numbers(reader: &Node, case: &Case<'_>, found: &mut Violations) {
-    let (for_integers, value) = (case.kind == INTEGER, case.value.map(|(_, value)| value));
+    let for_integers = case.kind == INTEGER;
+    let value = case.value.map(|(_, value)| value);
     for (sign, keywords) in [(1, ["minimum", "exclusiveMinimum"]), (-1, ["maximum", "exclusiveMaximum"])] {
         let bound = |node: &Node, keyword: &str| {
             Bound::new(node.plain.get(keyword)?, sign, keyword == keywords[1], for_integers)

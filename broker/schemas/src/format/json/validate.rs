@@ -35,8 +35,10 @@ pub(in crate::format) struct Validator {
 
 impl Validator {
     pub(in crate::format) fn new(model: Model) -> Self {
-        let (mut open, mut seen) = (vec![model.root], BTreeSet::new());
-        let (mut describes_strings, mut describes_others) = (false, false);
+        let mut open = vec![model.root];
+        let mut seen = BTreeSet::new();
+        let mut describes_strings = false;
+        let mut describes_others = false;
         while let Some(id) = open.pop() {
             let node = &model.nodes[id];
             describes_strings |= (node.kinds != ANY && node.kinds & STRING != 0)
@@ -133,7 +135,9 @@ fn kind(node: &Node, value: &Value) -> CheckedDatum {
 
 /// Escapes the letters in a class that are plain in JavaScript, and operators for the library.
 fn from_ecma(pattern: &str) -> String {
-    let (mut escaped, mut letters, mut in_class) = (String::new(), pattern.chars().peekable(), false);
+    let mut escaped = String::new();
+    let mut letters = pattern.chars().peekable();
+    let mut in_class = false;
     while let Some(letter) = letters.next() {
         escaped.extend((in_class && "[&~".contains(letter)).then_some('\\'));
         escaped.push(letter);
@@ -180,7 +184,8 @@ impl Walk<'_> {
             evaluated.extend(self.value(id, value, depth)?);
         }
         for keyword in ["anyOf", "oneOf"].into_iter().filter(|keyword| !node.list(keyword).is_empty()) {
-            let (mut fitting, mut likely) = (0, None::<SchemaError>);
+            let mut fitting = 0;
+            let mut likely = None::<SchemaError>;
             for (_, id) in node.list(keyword) {
                 match self.attempt(*id, value, depth)? {
                     Ok(more) => (fitting, ()) = (fitting + 1, evaluated.extend(more)),
@@ -232,7 +237,8 @@ impl Walk<'_> {
     fn array(&mut self, node: &Node, items: &[Value], evaluated: &mut Evaluated, depth: usize) -> CheckedDatum {
         self.budget.spend(items.len())?;
         counts(node, ["minItems", "maxItems"], items.len())?;
-        let (mut seen, mut contained) = (BTreeSet::new(), 0);
+        let mut seen = BTreeSet::new();
+        let mut contained = 0;
         for (at, item) in items.iter().enumerate() {
             if node.plain.get("uniqueItems") == Some(&Value::Bool(true)) {
                 let text = text(item);

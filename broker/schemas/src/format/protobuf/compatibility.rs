@@ -12,7 +12,8 @@ use crate::format::limits::{Budget, STEPS};
 use crate::format::violation::Violations;
 
 pub(in crate::format) fn compare(reader: &File, writer: &File, found: &mut Violations) -> Result<(), SchemaError> {
-    let (own, other) = (&reader.package, &writer.package);
+    let own = &reader.package;
+    let other = &writer.package;
     if own != other {
         found.add("/", format!("the reader's package is {own:?} and the writer's {other:?}"));
         return Ok(());
@@ -56,7 +57,8 @@ impl<'a> Walk<'a> {
 
     /// Checks the writer's fields that the reader lacks.
     fn removed(&mut self, reader: Named<'a>, writer: Named<'a>) {
-        let (own, other) = (reader.get(), writer.get());
+        let own = reader.get();
+        let other = writer.get();
         let names: BTreeSet<&String> = own.oneofs.iter().collect();
         // A oneof lives on under its name, or under that of the oneof to which one of its fields has moved.
         let heir = |field: &Field| Some((field.oneof?, &own.oneofs[reader.field(field.number)?.oneof?]));
@@ -86,7 +88,8 @@ impl<'a> Walk<'a> {
             let Some(oneof) = field.oneof else { continue };
             let first = firsts.entry(oneof).or_insert(written);
             if first.number != written.number && (first.oneof.is_none() || first.oneof != written.oneof) {
-                let (oneof, first) = (&reader.get().oneofs[oneof], &first.name);
+                let oneof = &reader.get().oneofs[oneof];
+                let first = &first.name;
                 let cause = format!("the reader has it in the oneof {oneof} with {first}, and the writer can set both");
                 self.found.add(&reader.path(field), cause);
             }
@@ -107,7 +110,9 @@ impl<'a> Walk<'a> {
             _ => encoding(reader.kind) == encoding(writer.kind),
         };
         if !same_type {
-            let (number, first, second) = (reader.number, describe(own, reader), describe(other, writer));
+            let number = reader.number;
+            let first = describe(own, reader);
+            let second = describe(other, writer);
             let cause = format!("field {number} is {first} for the reader and {second} for the writer");
             self.found.add(&own.path(reader), cause);
         } else if reader.is_repeated() != writer.is_repeated() && !matches!(encoding(reader.kind), "bytes" | "message")

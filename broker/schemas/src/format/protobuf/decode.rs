@@ -45,7 +45,8 @@ fn indexed_message<'a>(file: &'a File, input: &mut Input<'_>) -> Result<Named<'a
     let mut message = file.roots.get(if count == 0 { 0 } else { next()? }).filter(|_| count >= 0);
     for _ in 1..count {
         let Some(nested) = message.map(|parent| &file.types[*parent].nested) else { break };
-        let (index, is_message) = (next()?, |one: &&usize| !file.types[**one].is_map_entry);
+        let index = next()?;
+        let is_message = |one: &&usize| !file.types[**one].is_map_entry;
         // No record is a map's entry, so an index that names one comes from a client that does not count them.
         message = nested.get(index).filter(is_message).or_else(|| nested.iter().filter(is_message).nth(index));
     }
@@ -61,7 +62,8 @@ struct Decoder {
 impl Decoder {
     /// A message that arrives in several parts is their concatenation.
     fn gather<'a>(&mut self, message: Named<'_>, parts: &[WireValue<'a>]) -> Result<Fields<'a>, SchemaError> {
-        let (mut fields, mut chosen) = (Fields::new(), BTreeMap::new());
+        let mut fields = Fields::new();
+        let mut chosen = BTreeMap::new();
         for part in parts {
             let WireValue::Bytes(bytes) = *part else { return Err(mismatch(message.name())) };
             let mut input = Input(bytes);

@@ -51,7 +51,9 @@ pub(in crate::format) struct Described {
 }
 
 pub(super) fn file(unlinked: &UnresolvedFile, resolved: &Resolved) -> Result<Described, SchemaError> {
-    let (own, mut guard, mut pool) = (&unlinked.file, Guard::new(), DescriptorPool::new());
+    let own = &unlinked.file;
+    let mut guard = Guard::new();
+    let mut pool = DescriptorPool::new();
     let has_defaults = own.message_type.iter().any(has_defaults) || !own.extension.is_empty();
     let stubs = stubs::of(&resolved.file, &resolved.used, has_defaults);
     let files = stubs.iter().map(|(import, _)| &*import.file).chain([&resolved.file]);
@@ -183,7 +185,8 @@ fn block(lines: &mut Lines<'_>, is_normal: bool) -> u128 {
         if line.ends_with('{') {
             hash.add(block(lines, is_normal).to_le_bytes());
         }
-        let (kind, print) = (ORDER.iter().position(|keyword| line.starts_with(keyword)), hash.finish());
+        let kind = ORDER.iter().position(|keyword| line.starts_with(keyword));
+        let print = hash.finish();
         let rank = (is_normal && !line.starts_with("message ")).then_some(print);
         statements.extend((!line.is_empty()).then_some(((kind, line.ends_with('{'), rank), print)));
     }

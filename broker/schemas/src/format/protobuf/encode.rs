@@ -29,7 +29,8 @@ pub(in crate::format) fn choose(file: &File, name: Option<&str>, indexes: &mut V
         let some: Vec<&str> = file.messages().take(12).map(Named::local_name).collect();
         return Err(SchemaError::invalid(format!("the schema has no such message; it has [{}]", some.join(", "))));
     };
-    let (mut path, mut level) = (Vec::new(), &file.roots);
+    let mut path = Vec::new();
+    let mut level = &file.roots;
     // A message comes before those that it contains, and after those of its earlier siblings.
     while let Some(at) = level.iter().rposition(|index| *index <= chosen.index) {
         path.push(at as i64);
@@ -132,7 +133,8 @@ impl Encoder<'_> {
         let unknown = || given.is_no("the URL of a message of the schema or its imports").in_member(TYPE_URL);
         let url = given.text().ok_or_else(unknown)?;
         let (_, name) = url.rsplit_once('/').ok_or_else(unknown)?;
-        let (own, well_known) = (self.file, name.strip_prefix("google.protobuf."));
+        let own = self.file;
+        let well_known = name.strip_prefix("google.protobuf.");
         let stems = COMMON_FILES.iter().filter(|_| well_known.is_some());
         let common: Vec<_> = stems.filter_map(|stem| built_in(&format!("google/protobuf/{stem}.proto"))).collect();
         let imports = self.imports.get_or_insert_with(|| own.all_imports());
@@ -165,7 +167,9 @@ impl Encoder<'_> {
         is_in_any: bool,
         bytes: &mut Vec<u8>,
     ) -> CheckedDatum {
-        let (fields, mut known, mut chosen) = (&message.get().fields, BTreeSet::new(), BTreeMap::new());
+        let fields = &message.get().fields;
+        let mut known = BTreeSet::new();
+        let mut chosen = BTreeMap::new();
         self.budget.spend(1 + fields.len() / 4)?;
         known.extend(members.get_key_value(TYPE_URL).filter(|_| is_in_any).map(|(name, _)| name));
         let plain = fields.iter().filter(|field| members.contains_key(&field.name)).count();
@@ -203,8 +207,8 @@ impl Encoder<'_> {
             (Some(_), _) => Err(datum.is_no("an object")),
             (None, _) if !field.is_repeated() => self.single(owner, field, datum, bytes),
             (None, Datum::List(items)) => {
-                let (is_packed, mut packed) =
-                    (field.is_packed && field.wire_type() != WireType::LengthDelimited, Vec::new());
+                let is_packed = field.is_packed && field.wire_type() != WireType::LengthDelimited;
+                let mut packed = Vec::new();
                 for (at, item) in items.iter().enumerate() {
                     let written = if is_packed {
                         self.scalar(owner, field, item, &mut packed)

@@ -144,7 +144,8 @@ impl Guard {
 
     fn extension(&mut self, extension: &FieldDescriptorProto, scope: &str) -> Checked {
         self.field(extension, scope)?;
-        let (extended, number) = (simple_name(extension.extendee()), extension.number());
+        let extended = simple_name(extension.extendee());
+        let number = extension.number();
         if !self.extensions.insert((extended.to_owned(), number)) {
             return Err(SchemaError::invalid(format!("two extensions of {extended} have the number {number}")));
         }

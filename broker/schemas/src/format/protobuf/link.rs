@@ -76,7 +76,8 @@ fn validate(opened: &ResolvedFile, text: &str, references: &[Referenced<'_>]) ->
 }
 
 fn open(unlinked: UnresolvedFile, references: &[Referenced<'_>]) -> Linked<ResolvedFile> {
-    let (mut imports, mut missing) = (Vec::new(), None);
+    let mut imports = Vec::new();
+    let mut missing = None;
     for (index, path) in (0..).zip(&unlinked.file.dependency) {
         NAME_BYTES.check(path.len())?;
         let referenced = references.iter().rfind(|(name, _)| name == path && !path.is_empty() && !is_well_known(path));

@@ -91,7 +91,8 @@ fn value_of(option: &UninterpretedOption) -> Option<Node> {
 
 /// The parser has put spaces between all tokens, and double quotes around all strings.
 fn tokens(text: &str) -> Vec<&str> {
-    let (mut in_string, mut escaped) = (false, false);
+    let mut in_string = false;
+    let mut escaped = false;
     let is_gap = |letter: char| {
         in_string ^= letter == '"' && !escaped;
         escaped = in_string && letter == '\\' && !escaped;

@@ -124,7 +124,8 @@ impl File {
                 all.push(import);
             }
         }
-        let (mut seen, mut all) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut all = Vec::new();
         self.imports.iter().for_each(|import| add(import, is_public_only, &mut seen, &mut all));
         all
     }

@@ -168,8 +168,10 @@ impl Printer {
     }
 
     fn field(&mut self, field: &Field, declared: Option<&MessageDescriptor>) -> Printed {
-        let (proto, mut options) = (&field.proto, Vec::new());
-        let (name, number) = (proto.name(), proto.number());
+        let proto = &field.proto;
+        let mut options = Vec::new();
+        let name = proto.name();
+        let number = proto.number();
         if let Some(default) = &field.default {
             options.push(format!("default = {}", options::constant(default, &field.kind)?));
         }

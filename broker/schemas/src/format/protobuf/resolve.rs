@@ -70,7 +70,8 @@ pub(super) fn resolve(mut plain: FileDescriptorProto, imports: Vec<Import>) -> R
             resolver.qualify(&mut method.output_type, &package)?;
         }
     }
-    (plain.options, plain.source_code_info) = (None, None);
+    plain.options = None;
+    plain.source_code_info = None;
     let Resolver { file, used, undefined, .. } = resolver;
     Ok(Resolved { file: File { roots, extensions: plain.extension.clone(), ..file }, plain, used, undefined })
 }
@@ -94,7 +95,8 @@ impl Resolver {
     }
 
     fn declare(&mut self, message: &DescriptorProto, scope: &str, outline: usize) -> usize {
-        let (name, is_map_entry) = (within(scope, message.name()), is_map_entry(message));
+        let name = within(scope, message.name());
+        let is_map_entry = is_map_entry(message);
         let oneofs = message.oneof_decl.iter().map(|oneof| oneof.name().to_owned()).collect();
         let index = self.add(Definition { name: name.clone(), outline, oneofs, is_map_entry, ..Definition::default() });
         self.file.types[index].nested =
@@ -137,7 +139,8 @@ impl Resolver {
     /// Returns whether the message contains an extension.
     fn message(&mut self, message: &mut DescriptorProto, index: usize) -> Result<bool, SchemaError> {
         let Definition { name, nested, is_map_entry, .. } = &self.file.types[index];
-        let (name, nested) = (name.clone(), nested.clone());
+        let name = name.clone();
+        let nested = nested.clone();
         message.options = is_map_entry.then(|| MessageOptions { map_entry: Some(true), ..MessageOptions::default() });
         message.oneof_decl.iter_mut().for_each(|oneof| oneof.options = None);
         message.extension_range.iter_mut().for_each(|range| range.options = None);
@@ -187,7 +190,8 @@ impl Resolver {
             let written = written.find(|option| matches!(&option.name[..], [only] if only.name_part == "packed"));
             options.packed.or_else(|| written.map(|option| option.identifier_value() == "true"))
         });
-        let (label, kind) = (field.label(), field.r#type());
+        let label = field.label();
+        let kind = field.r#type();
         let is_explicit = !self.file.is_proto3 || field.oneof_index.is_some() || field.proto3_optional();
         Ok(Field {
             name: field.name().to_owned(),

@@ -16,7 +16,8 @@ pub(super) fn prepare(text: &str, tokens: &mut Budget) -> Result<String, SchemaE
     let mut name_bytes = 0;
     let mut ranges: Option<usize> = None;
     // The depth of brackets, and that at which a list is the value of an option. The parser takes it only in braces.
-    let (mut brackets, mut list) = (0_usize, None);
+    let mut brackets = 0_usize;
+    let mut list = None;
     while let Some(first) = rest.chars().next() {
         let length = if let Some(length) = blank(rest).map_err(|cause| refuse(&clean, cause))? {
             clean.extend(rest[..length].chars().map(|letter| if letter == '\n' { '\n' } else { ' ' }));

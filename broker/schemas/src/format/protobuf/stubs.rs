@@ -27,7 +27,8 @@ pub(super) fn of<'a>(
         let outline = |file: &File| Some(file.types[*file.names.get(name.trim_start_matches('.'))?].outline);
         imports.iter().enumerate().filter_map(|(at, import)| Some((at, outline(&import.file)?))).collect()
     };
-    let (mut open, mut names) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut names = Vec::new();
     for (at, import) in imports.iter().enumerate().filter(|(_, import)| !import.file.extension_names.is_empty()) {
         let extending = import.file.outlines.iter().enumerate().filter(|(_, outline)| outline.has_extensions);
         open.extend(extending.map(|(index, _)| (at, index)));

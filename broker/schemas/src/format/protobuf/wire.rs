@@ -47,7 +47,8 @@ pub(super) fn field<'a>(input: &mut Input<'a>) -> Result<(u32, WireValue<'a>), S
         (number, Token::Value(value)) => Ok((number, value)),
         (number, Token::EndGroup) => Err(SchemaError::record(format!("group {number} ends without a start"))),
         (number, Token::StartGroup) => {
-            let (start, mut open) = (input.0, 1_usize);
+            let start = input.0;
+            let mut open = 1_usize;
             loop {
                 let inside = &start[..start.len() - input.0.len()];
                 match token(input)?.1 {
@@ -63,7 +64,8 @@ pub(super) fn field<'a>(input: &mut Input<'a>) -> Result<(u32, WireValue<'a>), S
 
 /// Copies a message without some of its fields. Decoding and encoding it would lose custom options.
 pub(super) fn without(message: &[u8], numbers: &[u32]) -> Result<Vec<u8>, SchemaError> {
-    let (mut input, mut kept) = (Input(message), Vec::new());
+    let mut input = Input(message);
+    let mut kept = Vec::new();
     while !input.0.is_empty() {
         let start = input.0;
         if !numbers.contains(&field(&mut input)?.0) {
@@ -76,7 +78,8 @@ pub(super) fn without(message: &[u8], numbers: &[u32]) -> Result<Vec<u8>, Schema
 /// Limits the depth and the number of the fields that any decoder can find. Each value counts as a message as far
 /// as it reads like one.
 pub(super) fn check_nesting(message: &[u8], outer: usize, tokens: &mut Budget) -> Result<(), SchemaError> {
-    let (mut input, mut depth) = (Input(message), outer);
+    let mut input = Input(message);
+    let mut depth = outer;
     while !input.0.is_empty()
         && let Ok((_, token)) = token(&mut input)
     {

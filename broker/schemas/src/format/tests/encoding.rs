@@ -23,7 +23,8 @@ fn check(format: Format, rows: &[(&str, &str, &str)]) {
 
 #[test]
 fn decoded_records_are_encoded_to_the_bytes_of_other_libraries() {
-    let (user, order) = (Arc::new(valid(Avro, avro::USER)), Arc::new(valid(Protobuf, protobuf::ORDER)));
+    let user = Arc::new(valid(Avro, avro::USER));
+    let order = Arc::new(valid(Protobuf, protobuf::ORDER));
     assert_eq!(encoded(&user, None, &decoded(&user, avro::USER_RECORD)).as_deref(), Ok(avro::USER_RECORD));
     assert_eq!(encoded(&order, None, &decoded(&order, &protobuf::order_record())), Ok(protobuf::order_record()));
 }
@@ -31,7 +32,8 @@ fn decoded_records_are_encoded_to_the_bytes_of_other_libraries() {
 #[test]
 fn avro_takes_each_usual_form_and_rounds_nothing() {
     let decimal = "{'type':'fixed','name':'D','size':16,'logicalType':'decimal','precision':30,'scale':2}";
-    let (millis, date) = ("{'type':'long','logicalType':'timestamp-millis'}", "{'type':'int','logicalType':'date'}");
+    let millis = "{'type':'long','logicalType':'timestamp-millis'}";
+    let date = "{'type':'int','logicalType':'date'}";
     let event = |name: &str, field: &str| {
         format!("{{'type':'record','name':'a.{name}','fields':[{{'name':'{field}','type':'int'}}]}}")
     };

@@ -50,7 +50,8 @@ fn references_resolve_by_name_or_id_and_are_compared() {
             let text = format!("{{'$id':'https://example.com/a/x.json','properties':{{'zip':{{'$ref':'{target}'}}}}}}");
             parse(Json, &text, &[("zip", &zip)]).unwrap()
         };
-        let (integer, number) = (with("'type':'integer'"), with("'type':'number'"));
+        let integer = with("'type':'integer'");
+        let number = with("'type':'number'");
         assert_eq!(violations(&number, &integer), "");
         assert_eq!(
             violations(&integer, &number),
@@ -88,7 +89,8 @@ fn changes_of_types_ranges_and_enums() {
 #[test]
 #[rustfmt::skip]
 fn changes_of_content_models() {
-    let (a, ab) = ("'properties':{'a':{'type':'string'}}", "'properties':{'a':{'type':'string'},'b':{'type':'null'}}");
+    let ab = "'properties':{'a':{'type':'string'},'b':{'type':'null'}}";
+    let a = "'properties':{'a':{'type':'string'}}";
     let closed = |text: &str| format!("{text},'additionalProperties':false");
     let partly = |text: &str| format!("{text},'additionalProperties':{{'type':['null','integer']}}");
     check_changes(|text| valid(Json, &format!("{{{text}}}")), &[

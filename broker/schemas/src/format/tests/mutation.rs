@@ -42,7 +42,8 @@ fn mutate_text(text: &str, random: &mut Random) -> String {
         return mutate(&pieces, &foreign, random).concat();
     }
     let words: Vec<&str> = text.split(|letter| !is_word(letter)).filter(|word| !word.is_empty()).collect();
-    let (at, new) = (random.below(words.len()), mutate(&[words[random.below(words.len())]], &foreign, random));
+    let at = random.below(words.len());
+    let new = mutate(&[words[random.below(words.len())]], &foreign, random);
     let start = words[at].as_ptr().addr() - text.as_ptr().addr();
     format!("{}{}{}", &text[..start], new[0], &text[start + words[at].len()..])
 }
@@ -89,7 +90,9 @@ fn edited_schemas_and_records_cause_no_panic() {
         (Format::Protobuf, protobuf::LEGACY, legacy_record),
     ];
     for (format, text, record) in samples {
-        let (original, text, mut accepted) = (valid(format, text), quoted(text), 0);
+        let original = valid(format, text);
+        let text = quoted(text);
+        let mut accepted = 0;
         let descriptor = original.serialized().map(|encoded| STANDARD.decode(encoded).unwrap());
         for seed in first.parse().unwrap()..end.parse::<u64>().unwrap() {
             println!("{format}, seed {seed}");

@@ -33,7 +33,8 @@ fn schema(text: &str) -> Schema {
 
 #[test]
 fn text_and_descriptor_are_the_same_schema() {
-    let (order, descriptor) = (valid(Protobuf, ORDER), valid(Protobuf, ORDER_DESCRIPTOR));
+    let order = valid(Protobuf, ORDER);
+    let descriptor = valid(Protobuf, ORDER_DESCRIPTOR);
     assert_eq!(descriptor.canonical(), order.canonical());
     assert_eq!((order.text(), descriptor.text()), (ORDER, order.canonical()));
     let note = r#"[(.shop.v1.note) = { text: "größe \"x\"", labels: { key: "a", value: 1 }, labels: { key: "b""#;
@@ -238,7 +239,8 @@ fn the_order_that_java_prints_never_counts_and_that_of_fields_only_without_norma
         ("+bool a = 1 [(x) = 1];", "+bool a = 1 [(x) = 2];", false, false),
         ("+bool a = 1 [(x) = { a: 1, b: 2 }];", "+bool a = 1 [(x) = { a: 1 b: 2 }];", true, true),
     ] {
-        let (own, other) = (schema(first).identity(), schema(second).identity());
+        let own = schema(first).identity();
+        let other = schema(second).identity();
         assert_eq!((own.resolved == other.resolved, own.normal == other.normal), (is_same, is_normal), "{second}");
     }
 }
@@ -280,7 +282,8 @@ fn each_form_of_confluents_options_reaches_the_descriptor() {
     let with = |options: &str| {
         schema(&format!("message M {{ string mail = 1 [{}]; }}", options.replace('@', "(confluent.field_meta)")))
     };
-    let (tags, params) = ("@ = { tags: ['a', 'b'] }", "@ = { params: [{ key: 'scale', value: '2' }] }");
+    let tags = "@ = { tags: ['a', 'b'] }";
+    let params = "@ = { params: [{ key: 'scale', value: '2' }] }";
     for (given, plain) in [
         ("@.tags = ['a', 'b']", tags),
         ("@.tags = [\n a,\n 'b',\n ]", tags),

@@ -23,7 +23,8 @@ fn fixture() -> Fixture {
 
 #[test]
 fn a_consumer_reads_the_schemas_of_its_topic_with_their_references() {
-    let (mut fixture, consumer) = (fixture(), only(Operation::Read, Some("orders")));
+    let mut fixture = fixture();
+    let consumer = only(Operation::Read, Some("orders"));
     assert_eq!(fixture.read_as(&consumer, &subjects(DeletedFilter::With)), Ok(json!(["orders-value"])));
     let readable = [1, 2, 3, 4].map(|id| fixture.read_as(&consumer, &Query::Schema(id.into())).is_ok());
     assert_eq!(readable, [true, true, false, false]);
@@ -57,7 +58,8 @@ fn a_consumer_reads_the_schemas_of_its_topic_with_their_references() {
 
 #[test]
 fn a_producer_registers_but_learns_nothing_of_other_versions() {
-    let (mut fixture, producer) = (fixture(), only(Operation::Write, Some("salaries")));
+    let mut fixture = fixture();
+    let producer = only(Operation::Write, Some("salaries"));
     let register = |subject: &str, draft| Change::Register(subject.to_owned(), draft);
     assert_eq!(fixture.change_as(&producer, &register("salaries-value", record("secret"))), placed(3, 1));
     fixture.change(&Change::Level(None, Some(Level::Full))).unwrap();

@@ -50,7 +50,8 @@ impl Log {
 
     /// Replays up to `count` offsets, and returns whether the registry has reached the committed end.
     pub(super) fn step(&self, registry: &mut Registry, count: usize) -> bool {
-        let (from, end) = (registry.position().offset as usize, self.committed.len());
+        let from = registry.position().offset as usize;
+        let end = self.committed.len();
         let to = end.min(from + count);
         let records = self.committed[from..to].iter().flatten().cloned().map(Some).collect();
         let next = Position { offset: to as Offset, epoch: 1 };

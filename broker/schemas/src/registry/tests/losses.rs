@@ -21,7 +21,8 @@ struct Cluster {
 
 impl Cluster {
     fn registry(&self) -> Registry {
-        let (mut registry, end) = (Registry::default(), i64::try_from(self.log.len()).unwrap());
+        let mut registry = Registry::default();
+        let end = i64::try_from(self.log.len()).unwrap();
         let next = Position { offset: end, epoch: self.log.last().map_or(0, |(epoch, _)| *epoch) };
         let records = self.log.iter().map(|(_, record)| Some(record.clone())).collect();
         registry.replay(&Page { records, next, end }).unwrap();
@@ -30,7 +31,8 @@ impl Cluster {
 
     /// Makes a change as the leader does.
     fn change(&mut self, change: &Change) -> Outcome {
-        let (view, epoch) = (self.registry().view(), self.epoch);
+        let view = self.registry().view();
+        let epoch = self.epoch;
         self.ranges = view.id_ranges(self.ranges.clone(), Some(epoch));
         let leap = view.plan_leap(&self.ranges, epoch, self.random).into_iter().flat_map(|leap| leap.records);
         self.log.extend(leap.map(|record| (epoch, record)));
@@ -52,10 +54,14 @@ impl Cluster {
 #[test]
 fn no_id_is_chosen_again_after_any_loss() {
     for seed in 0..200 {
-        let (mut random, mut cluster) = (Random::new(seed), Cluster::default());
-        let (mut given, mut copy, mut generation) = (BTreeSet::new(), Vec::new(), 0);
+        let mut random = Random::new(seed);
+        let mut cluster = Cluster::default();
+        let mut given = BTreeSet::new();
+        let mut copy = Vec::new();
+        let mut generation = 0;
         for step in 0..40 {
-            let (name, kept) = (format!("s{step}"), random.below(cluster.log.len() + 1));
+            let name = format!("s{step}");
+            let kept = random.below(cluster.log.len() + 1);
             // The recorded ranges must suffice, without any luck.
             cluster.random = [0, 899_999, random.number()][seed as usize % 3];
             match random.below(12) {
@@ -97,7 +103,8 @@ fn restores_of_one_copy_that_know_nothing_of_each_other_choose_different_ids() {
     assert_eq!(copy.register("a", None), Ok(1));
     copy.ranges.used.insert(1);
     let next = |(epoch, random)| Cluster { epoch, random, ..copy.clone() }.register("b", None).unwrap();
-    let (first, second) = (first_epoch(1), first_epoch(2));
+    let first = first_epoch(1);
+    let second = first_epoch(2);
     assert_eq!([(first, 0), (first, 899_999), (second, 900_000)].map(next), [2_000_002, 2_900_001, 3_000_002]);
     assert_eq!([(1_023, 5), (1_024, 5), (1_024, 70_000)].map(next), [2, 2_000_007, 2_070_002]);
 }
@@ -107,7 +114,8 @@ fn a_restore_undoes_an_import_of_the_last_id_and_no_id_repeats_without_a_free_ra
     let mut cluster = Cluster::default();
     assert_eq!(cluster.register("mistake", Some(Id::MAX)), Ok(Id::MAX));
     assert!(cluster.register("a", None).is_err());
-    (cluster.log, cluster.epoch) = (Vec::new(), first_epoch(1));
+    cluster.log = Vec::new();
+    cluster.epoch = first_epoch(1);
     assert_eq!(cluster.register("a", None), Ok(RANGE + 1));
     assert_eq!(cluster.register("close", Some(Id::MAX - 1)), Ok(Id::MAX - 1));
     assert!(matches!(cluster.register("b", None), Err(RegistryError::Refused(Code::NotPermitted, _))));

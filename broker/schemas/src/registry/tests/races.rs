@@ -41,7 +41,8 @@ impl Walk {
     }
 
     fn request(&mut self, at: usize) -> Result<(), String> {
-        let (subject, draft) = (["a", "b"][self.roll(2)], record(&format!("f{}", self.roll(30))));
+        let subject = ["a", "b"][self.roll(2)];
+        let draft = record(&format!("f{}", self.roll(30)));
         let version = [None, None, Some(1), Some(2)][self.roll(4)];
         let change = match self.roll(5) {
             0 | 1 => Change::Register(subject.to_owned(), draft.clone()),
@@ -125,11 +126,13 @@ fn view(registry: &mut Registry, highest: i64) -> Vec<Outcome> {
 fn walk(seed: u64, broken: Option<Broken>) -> Result<usize, String> {
     let mut fixture = Fixture::default();
     fixture.change(&Change::Level(None, Some(Level::None))).unwrap();
-    let (log, registries) = (fixture.log, Default::default());
+    let log = fixture.log;
+    let registries = Default::default();
     let mut walk = Walk { rng: seed, broken, log, registries, travelling: Vec::new(), named: BTreeMap::new() };
     (0..STEPS).try_for_each(|_| walk.step())?;
     walk.commit()?;
-    let (mut fresh, highest) = (Registry::default(), walk.named.keys().copied().max().unwrap_or(0));
+    let mut fresh = Registry::default();
+    let highest = walk.named.keys().copied().max().unwrap_or(0);
     walk.log.follow(&mut fresh);
     for registry in &mut walk.registries {
         walk.log.follow(registry);
@@ -157,7 +160,8 @@ fn the_walk_notices_a_missing_rule() {
 
 #[test]
 fn a_registry_that_has_missed_a_tombstone_starts_over() {
-    let (mut fixture, mut absent) = (Fixture::default(), Registry::default());
+    let mut fixture = Fixture::default();
+    let mut absent = Registry::default();
     fixture.register("a", record("x")).unwrap();
     fixture.log.follow(&mut absent);
     fixture.change(&delete("a", None, false)).unwrap();

@@ -33,8 +33,8 @@ fn a_hundred_schemas_hold_one_copy_of_their_import_in_each_format() {
             b"\0\x0a\x02\x08\x01",
         ),
     ] {
-        let (mut fixture, references) =
-            (Fixture::default(), json!([{"name": "common", "subject": "s1", "version": 1}]));
+        let mut fixture = Fixture::default();
+        let references = json!([{"name": "common", "subject": "s1", "version": 1}]);
         let one = |id: i32, text: &str| json!({"subject": format!("s{id}"), "version": 1, "id": id, "schemaType": kind, "schema": text});
         fixture.copy([one(1, &shared)]);
         fixture.copy((2..102).map(|id| one(id, own)).map(|mut version| {
@@ -58,7 +58,8 @@ fn a_hundred_schemas_hold_one_copy_of_their_import_in_each_format() {
 
 #[test]
 fn schemas_in_use_count_against_the_budget() {
-    let (mut fixture, text) = (Fixture::default(), format!(r#"{{"type":"int","doc":"{}"}}"#, "d".repeat(500_000)));
+    let mut fixture = Fixture::default();
+    let text = format!(r#"{{"type":"int","doc":"{}"}}"#, "d".repeat(500_000));
     fixture.copy((1..=4).map(|id| json!({"subject": "s", "version": id, "id": id, "schema": text})));
     fixture.registry.within(1);
     let lent = [1, 2].map(|id| lend(&fixture, id).unwrap());
@@ -69,10 +70,12 @@ fn schemas_in_use_count_against_the_budget() {
 
 #[test]
 fn reads_and_lookups_of_the_stored_text_need_no_parser() {
-    let (mut fixture, draft) = (Fixture::default(), protobuf("message M { }"));
+    let mut fixture = Fixture::default();
+    let draft = protobuf("message M { }");
     fixture.register("a", draft.clone()).unwrap();
     fixture.log.follow(&mut fixture.registry);
-    let (quick, by_id) = (fixture.registry.view().without_parser(), Query::Schema(1.into()));
+    let quick = fixture.registry.view().without_parser();
+    let by_id = Query::Schema(1.into());
     for query in [by_id.clone(), version("a", 1), Query::Lookup("a".to_owned(), draft, DeletedFilter::Without)] {
         assert!(quick.read(&query, ResponseOptions::default(), &everything).is_ok(), "{query:?}");
     }
@@ -165,7 +168,8 @@ fn schemas_within_the_limit_load_whatever_their_history() {
     for (number, is_permanent) in (1..30).flat_map(|number| [(number, false), (number, true)]) {
         fixture.change(&delete(&format!("s{number}"), None, is_permanent)).unwrap();
     }
-    let (kept, bytes) = (fixture.read(&version("s0", 1)), fixture.registry.bytes());
+    let kept = fixture.read(&version("s0", 1));
+    let bytes = fixture.registry.bytes();
     assert!(bytes < 100_000, "{bytes}");
     fixture.registry = Registry::default();
     fixture.registry.within(bytes).least_replay_bytes = 0;

@@ -123,7 +123,8 @@ fn the_file_of_initial_users_is_checked() {
     for (text, reason) in [(file("1"), "credential 1: Too few"), (file("\"hunter2\""), "line 1"), ("".into(), "line 1")]
     {
         std::fs::write(&path, text).expect("written");
-        let (said, config) = (said(&load()), load().config);
+        let said = said(&load());
+        let config = load().config;
         assert!(config.is_none() && said.contains(reason) && !said.contains("hunter2"), "{said}");
     }
     std::fs::write(&path, format!("\u{feff}{}\r\n", file("4096"))).expect("written");

@@ -44,7 +44,8 @@ impl Inputs {
         (all, values.foreign) = std::mem::take(&mut values.foreign).into_iter().partition(|(key, _)| is_own(key));
         all.retain(|_, setting| !setting.value.is_empty());
         for (name, value) in environment.iter().filter(|(name, value)| is_kafkas && reads(name, value)) {
-            let (value, location) = (value.trim().to_owned(), format!("environment variable {name}"));
+            let value = value.trim().to_owned();
+            let location = format!("environment variable {name}");
             if !value.is_empty() {
                 all.insert(name.clone(), Setting { value, location, is_of_file: false });
             }

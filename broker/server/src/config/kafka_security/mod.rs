@@ -71,13 +71,16 @@ impl KafkaSecurity {
             let all = bound.iter().map(|listener| listener.name.as_str());
             all.filter(|name| protocols.get(*name).copied().is_some_and(has)).collect()
         };
-        let (tls, sasl) = (names(SecurityProtocol::has_tls), names(SecurityProtocol::has_sasl));
+        let tls = names(SecurityProtocol::has_tls);
+        let sasl = names(SecurityProtocol::has_sasl);
         if !tls.is_empty()
             && let Err(fault) = stores::read(&mut inputs, values, &tls)
         {
             values.fault(fault);
         }
-        let (mut users, mut deferred, mut lacks_users) = (BTreeMap::new(), None, false);
+        let mut users = BTreeMap::new();
+        let mut deferred = None;
+        let mut lacks_users = false;
         let before = values.known.clone();
         if broker.configured(INITIAL_USERS_FILE).is_none_or(str::is_empty) {
             let result = sasl.iter().try_for_each(|name| {

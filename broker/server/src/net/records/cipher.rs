@@ -60,7 +60,8 @@ impl Cipher {
 
     /// Returns the sequence number of the next record and its nonce. No nonce is returned twice.
     fn next(&mut self) -> Result<(u64, [u8; 12]), RecordError> {
-        let (sequence, mut nonce) = (self.sequence, self.iv);
+        let sequence = self.sequence;
+        let mut nonce = self.iv;
         self.sequence = sequence.checked_add(1).ok_or(RecordError::Exhausted)?;
         nonce[4..].iter_mut().zip(sequence.to_be_bytes()).for_each(|(byte, counted)| *byte ^= counted);
         Ok((sequence, nonce))

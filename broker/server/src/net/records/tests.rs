@@ -81,7 +81,8 @@ fn a_random_walk_with_key_updates_moves_every_byte_in_both_directions() {
     for (number, suite) in SUITES.into_iter().enumerate() {
         let mut numbers = millrace_types::Random::new(number as u64);
         let mut random = |below| numbers.below(below);
-        let ((mut server, mut client), mut reader) = (pair(suite), reader());
+        let (mut server, mut client) = pair(suite);
+        let mut reader = reader();
         reader.set_frugal(number % 2 == 0);
         for round in 0..30 {
             let sizes = [1, 300, MAX_CONTENT - 4, MAX_CONTENT + 1, 150_000];
@@ -101,7 +102,8 @@ fn a_random_walk_with_key_updates_moves_every_byte_in_both_directions() {
                 server.outgoing.budget = 20_000;
             }
             let mut queue: VecDeque<Bytes> = parts.iter().flat_map(|part| [Bytes::new(), part.clone()]).collect();
-            let (mut wire, mut taken) = (Vec::new(), 0);
+            let mut wire = Vec::new();
+            let mut taken = 0;
             while !queue.is_empty() {
                 let enough = wire.len() + 1 + random(50_000);
                 taken += server.seal(&mut queue, &mut wire, enough).unwrap();
@@ -117,7 +119,8 @@ fn a_random_walk_with_key_updates_moves_every_byte_in_both_directions() {
 
 #[test]
 fn a_large_frame_is_decrypted_where_it_was_read() {
-    let ((mut server, mut client), mut reader) = (pair(TLS13_GCM), reader());
+    let (mut server, mut client) = pair(TLS13_GCM);
+    let mut reader = reader();
     let frame = [&(1_u32 << 20).to_be_bytes()[..], &vec![7; 1 << 20]].concat();
     client.writer().write_all(&[&frame[..], &frame].concat()).unwrap();
     let wire = sent_by(&mut client);
@@ -170,7 +173,8 @@ fn no_changed_replayed_or_oversized_record_is_accepted() {
 #[test]
 fn records_other_than_data_are_handled_by_the_rules() {
     let failed = |error| Some(ReadEnd::Failed(error));
-    let (data, unexpected) = ((APPLICATION_DATA, &b"data"[..]), failed(RecordError::Unexpected));
+    let data = (APPLICATION_DATA, &b"data"[..]);
+    let unexpected = failed(RecordError::Unexpected);
     type Sent<'a> = &'a [(u8, &'a [u8])];
     let cases: [(_, Sent<'_>, _, _); 10] = [
         (TLS13_GCM, &[data, (ALERT, &[1, 0]), data], 4, Some(ReadEnd::Closed)),
@@ -190,7 +194,8 @@ fn records_other_than_data_are_handled_by_the_rules() {
         (TLS12_GCM, &[data, (20, &[1])], 4, unexpected),
     ];
     for (number, (suite, records, plain, end)) in cases.into_iter().enumerate() {
-        let ((mut server, client), mut wire) = (pair(suite), Vec::new());
+        let (mut server, client) = pair(suite);
+        let mut wire = Vec::new();
         let mut cipher = Cipher::new(client.dangerous_extract_secrets().unwrap().tx, suite == TLS13_GCM).unwrap();
         for (kind, content) in records {
             cipher.seal(*kind, &mut wire, |out| out.extend_from_slice(content)).unwrap();
@@ -220,7 +225,8 @@ fn each_alert_and_each_fault_gets_the_answer_of_the_standard() {
         (TLS12_GCM, &[(APPLICATION_DATA, &[1; MAX_CONTENT + 1])], &[[FATAL, 22]]),
     ];
     for (number, (suite, records, expected)) in cases.into_iter().enumerate() {
-        let ((mut server, client), mut wire) = (pair(suite), Vec::new());
+        let (mut server, client) = pair(suite);
+        let mut wire = Vec::new();
         let secrets = client.dangerous_extract_secrets().unwrap();
         let [mut up, mut down] = [secrets.tx, secrets.rx].map(|keys| Cipher::new(keys, suite == TLS13_GCM).unwrap());
         for (kind, content) in records {
@@ -228,7 +234,8 @@ fn each_alert_and_each_fault_gets_the_answer_of_the_standard() {
         }
         server.open(&mut wire);
         assert!(server.end().is_some(), "case {number}");
-        let (mut last, mut alerts) = (server.last_records().unwrap(), Vec::new());
+        let mut last = server.last_records().unwrap();
+        let mut alerts = Vec::new();
         while let Some(length) = record_length(&last) {
             let mut record: Vec<u8> = last.drain(..length).collect();
             assert_eq!(down.open(&mut record, 0), Ok((ALERT, 2)), "case {number}");

@@ -56,8 +56,8 @@ impl TlsState {
 impl Socket {
     /// Makes the socket speak TLS, before its first read. `received` has the bytes that arrived after the handshake.
     pub(crate) fn encrypt(&self, records: Records, received: &[u8]) {
-        let (mut tls, mut reader) =
-            (TlsState { records, unsent: Bytes::new(), write_size: MIN_WRITE }, self.reader.borrow_mut());
+        let mut tls = TlsState { records, unsent: Bytes::new(), write_size: MIN_WRITE };
+        let mut reader = self.reader.borrow_mut();
         reader.expect_records(received, MAX_RECORD);
         tls.decrypt(&mut reader, received.len());
         self.tls.get_or_init(|| Box::new(RefCell::new(tls)));
@@ -158,7 +158,8 @@ mod tests {
     /// Returns the bytes that stay unsent after each turn, if the kernel takes at most `room` bytes per turn.
     fn unsent(size: &mut usize, room: usize) -> Vec<usize> {
         let turn = |_| {
-            let (offered, written) = (*size, room.min(*size));
+            let offered = *size;
+            let written = room.min(*size);
             *size = next_write_size(*size, offered, written);
             offered - written
         };

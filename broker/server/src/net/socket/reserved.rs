@@ -140,7 +140,8 @@ impl SocketMemory {
         if self.frames > self.earlier.max(self.answered) {
             self.retired.push_back((self.frames, old));
         }
-        (self.earlier, self.is_exact) = (self.frames, false);
+        self.earlier = self.frames;
+        self.is_exact = false;
     }
 
     fn replace_exactly(&mut self, reader: &mut FrameReader, reservation: Reservation) {
@@ -232,7 +233,8 @@ impl Socket {
     ///
     /// A begun request keeps an exact buffer. That is not spare memory, so it must not wait for more later.
     pub(crate) fn release_unused(&self) {
-        let (reader, own) = (&mut *self.reader.borrow_mut(), &mut *self.reserved.borrow_mut());
+        let reader = &mut *self.reader.borrow_mut();
+        let own = &mut *self.reserved.borrow_mut();
         own.wait = None;
         let (Some(held), (unhandled, _)) = (&own.current, reader.progress()) else { return };
         if unhandled <= reader.smallest() {
@@ -255,7 +257,8 @@ impl Socket {
         }
         let Some(wanted) = reader.wanted()?.filter(|_| !own.is_exact) else { return Ok(true) };
         let has_free = own.retired.iter().filter(|(_, reservation)| reservation.is_none()).count() < FREE_BUFFERS;
-        let (smallest, least) = (reader.smallest(), reader.least()?);
+        let smallest = reader.smallest();
+        let least = reader.least()?;
         // The buffers of a client that has not logged in have a limit of their own.
         if self.restricted.get() || (wanted <= smallest && has_free) {
             own.replace(reader, wanted, None);
@@ -280,9 +283,12 @@ impl Socket {
     }
 
     fn wait_for(self: &Rc<Self>, own: &SocketMemory, bytes: usize, missing: usize) -> Wait {
-        let (all, main) = (Arc::clone(&own.all), own.accounts.main.clone());
+        let all = Arc::clone(&own.all);
+        let main = own.accounts.main.clone();
         let granted = Rc::new(Cell::new(None));
-        let (slot, stream, socket) = (Rc::clone(&granted), Arc::clone(&self.stream), Rc::downgrade(self));
+        let slot = Rc::clone(&granted);
+        let stream = Arc::clone(&self.stream);
+        let socket = Rc::downgrade(self);
         let task = actix_rt::spawn(async move {
             let reservation = all.reserve(&main, bytes, missing, &stream).await;
             if let Some(socket) = socket.upgrade() {
@@ -303,7 +309,8 @@ impl Socket {
             return MemoryActions::default();
         }
         let is_clients_turn = self.starved.get() || self.is_congested();
-        let (reader, own) = (&mut *self.reader.borrow_mut(), &mut *self.reserved.borrow_mut());
+        let reader = &mut *self.reader.borrow_mut();
+        let own = &mut *self.reserved.borrow_mut();
         own.end_wait(reader);
         let may_read = own.follow(load) && std::mem::take(&mut own.awaits_response);
         // The client would repeat its fetch at once, so it is not read until the next check.

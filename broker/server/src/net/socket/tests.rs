@@ -78,8 +78,10 @@ fn a_large_frame_moves_in_pieces_in_both_directions_with_and_without_tls() {
 #[test]
 fn a_muted_socket_keeps_only_the_received_bytes_and_completes_their_frame_later() {
     actix_rt::System::new().block_on(async {
-        let (pools, body) = (Pools::default(), b"7 bytes".repeat(100_000));
-        let ((socket, mut client), pool) = (pair(false, &pools), pools.get(Kind::Requests));
+        let pools = Pools::default();
+        let body = b"7 bytes".repeat(100_000);
+        let (socket, mut client) = pair(false, &pools);
+        let pool = pools.get(Kind::Requests);
         actix_rt::spawn(Rc::clone(&socket).wait_ready(|| {}));
         let (resume, resumed) = std::sync::mpsc::sync_channel(1);
         let client = std::thread::spawn(move || {

@@ -113,7 +113,8 @@ impl OldBrokers {
     }
 
     async fn ask_listener(&self, broker: BrokerId, request: &Bytes) -> Result<Bytes, RemoteError> {
-        let (image, listener) = (self.shared.node.directory.image(), &self.shared.internal_listener);
+        let image = self.shared.node.directory.image();
+        let listener = &self.shared.internal_listener;
         let endpoint = image.broker(broker).and_then(|broker| broker.endpoint(listener));
         let endpoint =
             endpoint.ok_or_else(|| RemoteError::Unreachable(broker, format!("it has no listener {listener}")))?;

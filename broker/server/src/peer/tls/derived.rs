@@ -48,7 +48,8 @@ fn authority() -> CertificateParams {
 
 fn named(common_name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
-    (params.not_before, params.not_after) = (rcgen::date_time_ymd(2000, 1, 1), rcgen::date_time_ymd(9999, 1, 1));
+    params.not_before = rcgen::date_time_ymd(2000, 1, 1);
+    params.not_after = rcgen::date_time_ymd(9999, 1, 1);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params

@@ -126,7 +126,8 @@ impl PeerTls {
 
     /// Runs the handshake of the dialing end. The other end may still refuse this broker, which the first read reports.
     pub(crate) async fn connect(self, stream: TcpStream) -> io::Result<(TlsSocket, PeerCertificate)> {
-        let (credentials, host) = (self.current()?, stream.peer_addr()?.ip().into());
+        let credentials = self.current()?;
+        let host = stream.peer_addr()?.ip().into();
         let connector = TlsConnector::from(Arc::clone(&credentials.dialing));
         certified(connector.connect(host, BufReader::with_capacity(READ_BUFFER, stream)).await?.into(), credentials)
     }

@@ -58,7 +58,8 @@ impl Ca {
     }
 
     fn keystore(&self, uri: &str, change: impl FnOnce(&mut CertificateParams)) -> String {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.subject_alt_names = vec![SanType::URI(uri.try_into().unwrap())];
         change(&mut params);
         params.signed_by(&key, &self.0).unwrap().pem() + &key.serialize_pem()
@@ -86,7 +87,8 @@ fn brokers_one_round_of_a_rotation_apart_accept_each_other() {
 
 #[test]
 fn a_derived_certificate_names_the_broker_once_it_is_a_member() {
-    let (one, other) = (keyed(&["01"]), keyed(&["01"]));
+    let one = keyed(&["01"]);
+    let other = keyed(&["01"]);
     assert_eq!(meet(&one, &other).unwrap().1.name, CertifiedName::Newcomer);
     one.become_member(BrokerId(7), "für").unwrap();
     assert_eq!(meet(&one, &other).unwrap().1.name, CertifiedName::of_member(BrokerId(7), "für"));

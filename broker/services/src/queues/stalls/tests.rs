@@ -21,7 +21,8 @@ struct Healthy {
 type Fault = fn(&mut Healthy);
 
 fn with(fault: Fault) -> (QueueJobs, Vec<String>) {
-    let (partition, lock_duration) = (TopicPartition::new(TopicId(uuid::Uuid::nil()), 0), Duration::from_secs(30));
+    let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
+    let lock_duration = Duration::from_secs(30);
     let counts = JobCounts {
         partition,
         next: 10,
@@ -47,7 +48,8 @@ fn with(fault: Fault) -> (QueueJobs, Vec<String>) {
     let backlog = Backlog { stable: 15, high_watermark: 15, due: 5, oldest: Some(NOW), ..Backlog::default() };
     let mut it = Healthy { facts, counts, backlog, has_leader: true, has_hidden: false, partitions: 1 };
     fault(&mut it);
-    let (counts, backlog) = (Some(it.counts), it.has_leader.then_some(it.backlog));
+    let counts = Some(it.counts);
+    let backlog = it.has_leader.then_some(it.backlog);
     let partitions = vec![PartitionJobs { topic: "jobs".into(), partition, counts, backlog }; it.partitions];
     let queue = QueueJobs { has_group: true, has_hidden: it.has_hidden, partitions, letters: None };
     let texts = problems(&it.facts, &queue);

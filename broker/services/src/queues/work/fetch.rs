@@ -74,7 +74,8 @@ impl<'a> Fetch<'a> {
 
     /// Returns the partitions by leader, and an error if one has none.
     fn leaders(&self) -> (BTreeMap<BrokerId, Vec<FetchTopic>>, Option<ServiceError>) {
-        let (mut leaders, mut failure) = (BTreeMap::<BrokerId, Vec<FetchTopic>>::new(), None);
+        let mut leaders = BTreeMap::<BrokerId, Vec<FetchTopic>>::new();
+        let mut failure = None;
         for source in self.sources {
             let mut led = BTreeMap::<BrokerId, Vec<FetchPartition>>::new();
             for number in 0..source.partitions {
@@ -104,7 +105,8 @@ impl<'a> Fetch<'a> {
             .with_topics(topics.to_vec());
         let response = self.caller.ask_within(to, &request, 1, wait + TIMEOUT).await?;
         check(response.error_code, response.error_message.as_deref())?;
-        let (mut found, mut outcome) = (Vec::new(), Ok(()));
+        let mut found = Vec::new();
+        let mut outcome = Ok(());
         for topic in response.responses {
             let Some(source) = self.sources.iter().find(|it| it.public_id.0 == topic.topic_id) else { continue };
             for data in topic.partitions {

@@ -28,7 +28,8 @@ pub(super) struct Receipt {
 
 impl Receipt {
     pub(super) fn text(&self) -> String {
-        let (number, offset) = (self.partition.partition.to_be_bytes(), self.offset.to_be_bytes());
+        let number = self.partition.partition.to_be_bytes();
+        let offset = self.offset.to_be_bytes();
         let parts: [&[u8]; 4] = [&number, &offset, self.partition.topic.0.as_bytes(), self.holder.as_bytes()];
         BASE64_URL_SAFE_NO_PAD.encode(parts.concat())
     }
@@ -71,7 +72,8 @@ pub(super) fn permit(caller: &Caller, id: &str) -> Result<(), ServiceError> {
 /// Calls the coordinator of the queue `id`.
 pub(super) async fn ask(caller: &Caller, id: &str, call: LeaseCall) -> Result<LeaseAnswer, ServiceError> {
     let call = RoutedCall::Share { group: id.into(), body: ShareCall::Lease(call).encode() };
-    let (send, retry_budget) = (&|call| caller.host.call(call), RetryBudget::new(caller, TIMEOUT));
+    let send = &|call| caller.host.call(call);
+    let retry_budget = RetryBudget::new(caller, TIMEOUT);
     let refusals = [ErrorCode::GroupIdNotFound];
     let answer = routed(send, retry_budget, call, &refusals, |body| LeaseAnswer::decode(&body).ok()).await;
     answer.map_err(|failure| match failure.into_cause() {

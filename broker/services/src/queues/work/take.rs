@@ -57,7 +57,8 @@ pub fn take(caller: Caller, id: String, asked: Take) -> Reply<'static, Option<Re
     Box::pin(async move {
         let deadline = caller.host.instant().after(asked.wait);
         loop {
-            let (began, long_poll) = (caller.host.instant(), caller.state::<LongPolls>().0.try_acquire());
+            let began = caller.host.instant();
+            let long_poll = caller.state::<LongPolls>().0.try_acquire();
             let wait = if long_poll.is_ok() { deadline.since(began).clamp(SHORT_ROUND, ROUND) } else { SHORT_ROUND };
             let taken = round(&caller, &id, Take { wait, ..asked }).await;
             drop(long_poll);
@@ -154,9 +155,12 @@ impl Lease<'_> {
 
     /// Confirms as many of the jobs as fit into an answer, and returns that answer.
     async fn deliver(&self, found: Acquired<'_>) -> Result<Option<RenderedBody>, ServiceError> {
-        let (caller, id) = (self.caller, self.id);
+        let caller = self.caller;
+        let id = self.id;
         let mut place = caller.records.take(&caller.requester, Purpose::Other).await?;
-        let (mut jobs, mut bytes, room) = (Vec::new(), 0, place.bytes() / 4);
+        let mut jobs = Vec::new();
+        let mut bytes = 0;
+        let room = place.bytes() / 4;
         for (source, data) in found {
             for job in job_records(caller, &source.name, data, room.saturating_sub(bytes), place.pool_bytes()).await? {
                 bytes += job.json.as_ref().map_or(0, String::len);
@@ -173,14 +177,19 @@ impl Lease<'_> {
         let image = caller.node.directory.image();
         let ordering = image.group_configs().get(id).and_then(|own| own.get(SHARE_ORDERING.name));
         let is_ordered = ordering.is_some_and(|it| it == "key");
-        let (mut documents, mut unreadable, mut problem) = (Vec::new(), Vec::new(), None);
+        let mut documents = Vec::new();
+        let mut unreadable = Vec::new();
+        let mut problem = None;
         for ((source, job), time) in jobs.into_iter().zip(times.0) {
-            let (partition, offset) = (TopicPartition::new(source.id, job.partition), job.offset);
+            let partition = TopicPartition::new(source.id, job.partition);
+            let offset = job.offset;
             match (&job.json, time) {
                 (_, None) => {}
                 (Ok(json), Some(time)) => {
                     let receipt = Receipt { partition, offset, holder: Arc::clone(&self.holder) }.text();
-                    let (count, ttl, rest) = (job.delivery_count, time.as_millis(), json.get(1..).unwrap_or_default());
+                    let count = job.delivery_count;
+                    let ttl = time.as_millis();
+                    let rest = json.get(1..).unwrap_or_default();
                     let own = format!(r#"{{"receipt":"{receipt}","delivery_count":{count},"ttl_ms":{ttl},"#);
                     documents.push(format!(r#"{own}"ordered":{is_ordered},{rest}"#));
                 }
@@ -205,7 +214,9 @@ impl Lease<'_> {
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
         if !self.is_settled {
-            let (caller, id, call) = (self.caller.clone(), self.id.to_owned(), self.call(LeaseStep::Confirm, &[]));
+            let caller = self.caller.clone();
+            let id = self.id.to_owned();
+            let call = self.call(LeaseStep::Confirm, &[]);
             self.caller.host.spawn(Box::pin(async move {
                 let _expires_otherwise = ask(&caller, &id, call).await;
             }));

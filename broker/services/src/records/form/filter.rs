@@ -75,7 +75,8 @@ impl Filter {
     where
         H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     {
-        let ([key, value], [key_json, value_json]) = (stored, decoded);
+        let [key, value] = stored;
+        let [key_json, value_json] = decoded;
         let has_key = |wanted: &[u8]| key == Some(wanted) || key_json.is_some_and(|json| is_value(json, wanted));
         let has_header = |wanted: &HeaderCondition| headers().any(|(name, value)| wanted.admits(name, value));
         let has_text = |text: &Substring| {
@@ -190,10 +191,12 @@ mod tests {
 
     #[test]
     fn each_condition_may_be_met_by_the_stored_or_by_the_decoded_form() {
-        let (stored, decoded) = (["k", "raw"], [r#""ann""#, r#"{"id":7}"#]);
+        let stored = ["k", "raw"];
+        let decoded = [r#""ann""#, r#"{"id":7}"#];
         let [stored, decoded] = [stored, decoded].map(|parts| parts.map(|part| Some(part.as_bytes())));
         for (key, is_met) in [("k", true), ("ann", true), ("\"ann\"", true), ("an", false)] {
-            let (contains, fields) = (vec!["raw".into(), "id".into()], vec!["/id=7".parse().unwrap()]);
+            let contains = vec!["raw".into(), "id".into()];
+            let fields = vec!["/id=7".parse().unwrap()];
             let filter = Filter { key: Some(key.into()), contains, fields, ..Filter::default() };
             assert_eq!(filter.admits_decoded(stored, decoded, std::iter::empty), is_met, "{key}");
             assert!(!filter.admits_decoded(stored, [None, None], std::iter::empty));

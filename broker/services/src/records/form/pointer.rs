@@ -71,7 +71,8 @@ fn string_end(text: &[u8], start: usize) -> Option<usize> {
 }
 
 fn container_end(text: &[u8]) -> Option<usize> {
-    let (mut at, mut depth) = (0, 0_usize);
+    let mut at = 0;
+    let mut depth = 0_usize;
     loop {
         match text.get(at)? {
             b'"' => at = string_end(text, at)? - 1,

@@ -55,7 +55,8 @@ pub fn read(line: &[u8], mut record: ProducerRecord, now: i64, encoders: &Encode
     let all: Members<&RawValue> =
         serde_json::from_slice(line).map_err(|error| format!("no JSON object (column {})", error.column()))?;
     let mut fields = all.unique()?;
-    (record.key, record.value) = (encoders.take(Part::Key, &mut fields)?, encoders.take(Part::Value, &mut fields)?);
+    record.key = encoders.take(Part::Key, &mut fields)?;
+    record.value = encoders.take(Part::Value, &mut fields)?;
     let partition = take(&mut fields, "partition").map(partition).transpose()?;
     // Refuse a timestamp that looks like seconds. A line with an `offset` field is exempt: it comes from `consume
     // --json`, which always prints milliseconds.
@@ -67,7 +68,8 @@ pub fn read(line: &[u8], mut record: ProducerRecord, now: i64, encoders: &Encode
         return Err(format!("`timestamp` counts milliseconds, but looks like seconds (write {number}000, or a date)"));
     }
     let timestamp = take(&mut fields, "timestamp").map(|value| timestamp(value, now)).transpose()?.flatten();
-    (record.partition, record.timestamp) = (record.partition.or(partition), record.timestamp.or(timestamp));
+    record.partition = record.partition.or(partition);
+    record.timestamp = record.timestamp.or(timestamp);
     let headers = take(&mut fields, "headers").map(headers).transpose()?.unwrap_or_default();
     record.headers.splice(..0, headers);
     encoders.drop_schema_headers(&mut record.headers);

@@ -48,8 +48,10 @@ impl KvPartition {
 
     /// Reads linearizably. A read changes nothing, so it is repeated during an election.
     pub(crate) async fn read(&self, query: &Query) -> Result<Page, ServiceError> {
-        let (topic, request) = (&self.topic, kv::read_request(&self.place(), query));
-        let (mutes, retry_budget) = (&topic.caller.records.reads, RetryBudget::new(&topic.caller, TIMEOUT));
+        let topic = &self.topic;
+        let request = kv::read_request(&self.place(), query);
+        let mutes = &topic.caller.records.reads;
+        let retry_budget = RetryBudget::new(&topic.caller, TIMEOUT);
         topic.wait_for_quota(mutes, topic.now().after(TIMEOUT)).await?;
         let attempt = async || {
             let leader = topic.wait_for_leader(self.partition, RetryBudget::NONE).await?;
@@ -70,7 +72,8 @@ impl KvPartition {
         Box::pin(async move {
             let _place = if wait.is_zero() { None } else { Some(self.topic.take(Purpose::Acquire).await?) };
             // The leader lets a batch wait for half of the request's time.
-            let (wall, timeout) = (self.topic.caller.host.now().wall, REPLICA_WAIT + 2 * wait);
+            let wall = self.topic.caller.host.now().wall;
+            let timeout = REPLICA_WAIT + 2 * wait;
             let request = kv::produce_request(&self.place(), &[write.wait(wait)], ProducerStamp::NONE, wall, timeout);
             append(&self.topic, self.partition, request.map_err(|error| ServiceError::bad(&error))?, wait).await
         })

@@ -73,7 +73,8 @@ impl Cursor {
         let (bytes, _) = bytes.split_last_chunk().filter(|(bytes, crc)| crc32c(bytes) == u32::from_be_bytes(**crc))?;
         let (kind, rest) = bytes.split_first()?;
         let (id, mut rest) = rest.split_first_chunk()?;
-        let (order, mut unread) = (*KINDS.get(usize::from(*kind))?, BTreeMap::new());
+        let order = *KINDS.get(usize::from(*kind))?;
+        let mut unread = BTreeMap::new();
         while !rest.is_empty() {
             let first = take(&mut rest)?;
             for partition in first..first.checked_add(take(&mut rest)?)? {

@@ -104,8 +104,11 @@ impl<'a> Fetcher<'a> {
         };
         let mut queue: Vec<_> = self.lanes.iter().map(place).collect();
         queue.sort_unstable();
-        let (now, mut ready) = (self.source.topic.now(), Instant::NEVER);
-        let (mut broker, mut chosen, mut room) = (None, Vec::new(), self.fetch_bytes);
+        let now = self.source.topic.now();
+        let mut ready = Instant::NEVER;
+        let mut broker = None;
+        let mut chosen = Vec::new();
+        let mut room = self.fetch_bytes;
         for (_, _, partition, bytes) in queue {
             let leader = self.source.topic.leader(partition);
             let retry = self.failing.get(&partition).map(|(_, next)| *next);
@@ -140,7 +143,8 @@ impl<'a> Fetcher<'a> {
             return Ok(Vec::new());
         }
         let bytes = answers.iter().flatten().filter_map(|one| one.records.as_ref()).map(|records| records.len()).sum();
-        let (now, throttle) = (self.source.topic.now(), u64::try_from(throttle_time_ms).unwrap_or(0));
+        let now = self.source.topic.now();
+        let throttle = u64::try_from(throttle_time_ms).unwrap_or(0);
         let paced = self.source.topic.caller.records.pace(now, bytes);
         let allowed = now.after(Duration::from_millis(throttle));
         self.quota_end = self.quota_end.max(allowed);
@@ -153,7 +157,8 @@ impl<'a> Fetcher<'a> {
         reads.retain(|_| needs_outcomes.next() == Some(true));
         // Only a fetch of committed records names the aborted transactions.
         let outcomes = if reads.is_empty() { Vec::new() } else { self.request(leader, &reads, true).await.answers };
-        let (mut pieces, mut outside) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut outside = Vec::new();
         for (&partition, answer) in partitions.iter().zip(answers) {
             match answer {
                 // Over its quota, a fetch has no records.
@@ -168,7 +173,8 @@ impl<'a> Fetcher<'a> {
             let Some(piece) = pieces.iter_mut().find(|piece| piece.partition == read.partition) else { continue };
             let answer = answer.unwrap_or_default();
             let last = batches(answer.records.as_deref().unwrap_or_default()).last();
-            (piece.aborted, piece.decided) = (aborted(&answer), Some(last.map_or(0, |(it, _)| it.last_offset() + 1)));
+            piece.aborted = aborted(&answer);
+            piece.decided = Some(last.map_or(0, |(it, _)| it.last_offset() + 1));
         }
         self.find_log_starts(outside).await?;
         Ok(pieces)
@@ -178,12 +184,14 @@ impl<'a> Fetcher<'a> {
     async fn request(&self, leader: BrokerId, reads: &[Read], is_committed: bool) -> Fetched {
         let topic = &self.source.topic;
         let limits = FetchLimits { max_bytes: self.fetch_bytes as i32, wait: Duration::ZERO, is_committed };
-        let (brokers, leaders) = (&self.source.client(), &|_: &str, _| Some(topic.at(leader)));
+        let brokers = &self.source.client();
+        let leaders = &|_: &str, _| Some(topic.at(leader));
         LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }.fetch(&topic.name, reads, limits).await
     }
 
     fn accept(&mut self, partition: i32, answer: PartitionData) -> Option<RecordRange> {
-        let (aborted, batches) = (aborted(&answer), answer.records.unwrap_or_default());
+        let aborted = aborted(&answer);
+        let batches = answer.records.unwrap_or_default();
         let lane = self.lanes.get_mut(&partition)?;
         // The first batch may still hold records that are deleted.
         lane.log_start = lane.log_start.max(answer.log_start_offset.min(lane.offset()));

@@ -260,8 +260,10 @@ impl Finder {
         offsets: &Range<Offset>,
     ) -> Result<Selection<'a>, String> {
         // Only the first records in the search's order can matter. One more than fit tells where to go on.
-        let (order, mut most) = (self.goal.order, self.goal.records + 1);
-        let (mut selection, mut next) = (Selection::default(), offsets.start);
+        let order = self.goal.order;
+        let mut most = self.goal.records + 1;
+        let mut selection = Selection::default();
+        let mut next = offsets.start;
         for _ in 0..header.records {
             let record = RawRecord::take(&mut rest).map_err(|error| format!("a record is malformed: {error}"))?;
             let offset = header.offset_of(&record);
@@ -309,7 +311,8 @@ impl Finder {
             if *is_hit || self.admits_decoded(record) {
                 self.offer(partition, header, record);
             }
-            (decided, self.has_moved) = (decided + 1, true);
+            decided = decided + 1;
+            self.has_moved = true;
         }
         if *is_cut || decided < candidates.len() {
             if let Some(last) = candidates.range(..decided).next_back() {
@@ -332,7 +335,8 @@ impl Finder {
     fn admits_decoded(&mut self, record: &RawRecord<'_>) -> bool {
         let texts = self.decoding.decode(record);
         let bytes: u64 = texts.iter().flatten().map(|text| text.len() as u64).sum();
-        (self.bytes, self.spent) = (self.bytes + bytes, self.spent + bytes);
+        self.bytes = self.bytes + bytes;
+        self.spent = self.spent + bytes;
         self.pause();
         let decoded = texts.each_ref().map(|text| text.as_deref().map(str::as_bytes));
         self.goal.filter.admits_decoded([record.key, record.value], decoded, || headers(record))
@@ -351,7 +355,8 @@ impl Finder {
 
     fn offer(&mut self, partition: i32, header: &BatchHeader, record: &RawRecord<'_>) {
         let Some(progress) = self.partitions.get_mut(&partition).filter(|progress| !progress.is_closed) else { return };
-        let (order, offset) = (self.goal.order, header.offset_of(record));
+        let order = self.goal.order;
+        let offset = header.offset_of(record);
         progress.time = progress.time.max(order.rank(header.timestamp_of(record)));
         let rank = (progress.time, partition, order.rank(offset));
         if self.bar.is_some_and(|bar| rank > bar) {
@@ -371,7 +376,8 @@ impl Finder {
 
     fn drop_last(&mut self) {
         if let Some((rank, hit)) = self.hits.pop_last() {
-            (self.bar, self.hit_bytes) = (Some(rank), self.hit_bytes - hit.bytes);
+            self.bar = Some(rank);
+            self.hit_bytes = self.hit_bytes - hit.bytes;
             self.close_at(hit.record.partition, hit.record.offset);
         }
     }
@@ -415,7 +421,8 @@ impl Finder {
     /// Takes the hits out, each with its partition and offset, as JSON. A few bytes can decode to many, so the answer
     /// may be full before the last hit. The others are then left to the next request.
     pub(super) fn answer(&mut self, decoder: &Decoder) -> Vec<(i32, Offset, String)> {
-        let (mut answer, mut bytes) = (Vec::new(), 0);
+        let mut answer = Vec::new();
+        let mut bytes = 0;
         let deadline =
             if decoder.schemas.is_empty() { Instant::NEVER } else { self.host.instant().after(DECODING_TIME) };
         while let Some(first) = self.hits.first_entry().filter(|_| !self.is_late) {

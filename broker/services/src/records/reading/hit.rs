@@ -55,7 +55,8 @@ impl Hit {
         let is_whole = headers(raw).nth(HEADERS_MAX).is_none() && weight(raw.key, raw.value, headers(raw)) <= whole_max;
         let (of_data, (count, of_header)) =
             if is_whole { (usize::MAX, (usize::MAX, usize::MAX)) } else { (CUT_BYTES, CUT_HEADERS) };
-        let (key, value) = (raw.key.map(|key| cut(key, of_data)), raw.value.map(|value| cut(value, of_data)));
+        let key = raw.key.map(|key| cut(key, of_data));
+        let value = raw.value.map(|value| cut(value, of_data));
         let kept =
             || headers(raw).take(count).map(|(name, it)| (cut(name, of_header), it.map(|it| cut(it, of_header))));
         let header = |(name, value): (&[u8], Option<&[u8]>)| Header {
@@ -73,7 +74,8 @@ impl Hit {
             headers: kept().map(header).collect(),
         };
         let truncated = (!is_whole).then(|| {
-            let (key, value) = (raw.key.map(<[u8]>::len), raw.value.map(<[u8]>::len));
+            let key = raw.key.map(<[u8]>::len);
+            let value = raw.value.map(<[u8]>::len);
             json!({"key_bytes": key, "value_bytes": value, "headers": headers(raw).count()})
         });
         Self { record, bytes: weight(key, value, kept()), transaction: None, truncated }
@@ -92,7 +94,8 @@ impl Hit {
 
     /// Returns the JSON. It has the decoded key and value as far as they fit into `whole_max` bytes.
     pub(super) fn json(&self, decoder: &Decoder, whole_max: usize) -> String {
-        let (mut document, mut room) = (document(&self.record), whole_max.saturating_sub(self.bytes));
+        let mut document = document(&self.record);
+        let mut room = whole_max.saturating_sub(self.bytes);
         if let Some(state) = self.transaction {
             document["transaction"] = state.into();
         }

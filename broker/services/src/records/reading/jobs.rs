@@ -33,14 +33,16 @@ pub(crate) async fn job_records(
     room: usize,
     pool_bytes: usize,
 ) -> Result<Vec<JobRecord>, ServiceError> {
-    let (name, partition) = (Arc::clone(topic), data.partition_index);
+    let name = Arc::clone(topic);
+    let partition = data.partition_index;
     let whole_max = pool_bytes.clamp(WHOLE_BYTES.0, WHOLE_BYTES.1);
     let hits = caller.records.work(&caller.requester, move || read(&name, &data, room, whole_max)).await?;
     let records = hits.iter().filter_map(|(_, _, hit)| hit.as_ref().ok());
     let names: Vec<_> = records.flat_map(|hit| parts_of(&hit.record).map(name_of)).collect();
     let (decoder, _) = Lookup::new(caller, topic).find(names).await;
     let write = move || {
-        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        let mut jobs = Vec::new();
+        let mut bytes = 0;
         for (offset, delivery_count, hit) in hits {
             let json = hit.map(|hit| hit.json(&decoder, whole_max));
             bytes += json.as_ref().map_or(0, String::len);
@@ -62,7 +64,8 @@ fn read(topic: &Arc<str>, data: &PartitionData, room: usize, whole_max: usize) -
     let acquired = data.acquired_records.iter();
     let mut wanted =
         acquired.flat_map(|it| (it.first_offset..=it.last_offset).map(move |at| (at, it.delivery_count))).peekable();
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for (header, batch) in batches(&memory) {
         let mut records = if header.is_checksum_valid(batch) {
             RecordIter::new(&memory.slice_ref(batch)).map_err(|error| format!("its batch cannot be unpacked: {error}"))

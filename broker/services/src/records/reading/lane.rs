@@ -76,21 +76,27 @@ impl PartitionCursor {
 
     /// Takes the response to a fetch at [`Self::offset`]. Returns the offsets that it covers, unless it is of no use.
     pub(super) fn accept(&mut self, response: &[u8]) -> Option<Range<Offset>> {
-        let (from, end, asked) = (self.offset(), self.unfetched.end, self.bytes);
+        let from = self.offset();
+        let end = self.unfetched.end;
+        let asked = self.bytes;
         // An empty response means that the next batch is larger than `bytes`, so this grows in any case.
         self.bytes = (self.bytes * 4).min(self.most);
         let (first, _) = batches(response).next()?;
-        let (mut last, mut used, mut largest) = (first, 0, 0);
+        let mut last = first;
+        let mut used = 0;
+        let mut largest = 0;
         for (header, batch) in batches(response) {
             last = header;
             if header.base_offset >= end {
                 break;
             }
-            (used, largest) = (used + batch.len(), largest.max(batch.len()));
+            used = used + batch.len();
+            largest = largest.max(batch.len());
         }
         let reached = last.last_offset().saturating_add(1).clamp(from, end);
         if self.order == Order::Oldest {
-            (self.unfetched.start, self.frontier) = (reached, last.max_timestamp);
+            self.unfetched.start = reached;
+            self.frontier = last.max_timestamp;
             return Some(from..reached);
         }
         // A window begins in the middle of a batch, so it needs room for one more.
@@ -104,7 +110,8 @@ impl PartitionCursor {
         }
         let start = first.base_offset.max(self.unfetched.start).max(self.log_start).min(from);
         self.window = fitting(end - start).clamp(1, (end - start).saturating_mul(8).max(1));
-        (self.unfetched.end, self.frontier) = (start, self.order.rank(first.max_timestamp));
+        self.unfetched.end = start;
+        self.frontier = self.order.rank(first.max_timestamp);
         Some(start..end)
     }
 }

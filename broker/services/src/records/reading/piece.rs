@@ -37,7 +37,8 @@ impl RecordRange {
     pub(super) fn visible<'a>(&'a self) -> Vec<(BatchHeader, &'a [u8], Option<&'static str>)> {
         let mut aborted = self.aborted.clone();
         aborted.sort_unstable();
-        let (mut aborted, mut hidden) = (aborted.into_iter().peekable(), BTreeSet::new());
+        let mut aborted = aborted.into_iter().peekable();
+        let mut hidden = BTreeSet::new();
         let visible = |(header, batch): (BatchHeader, &'a [u8])| {
             while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
                 hidden.insert(producer);

@@ -54,7 +54,8 @@ pub(crate) async fn scan(
 ) -> Result<ScanResult, ServiceError> {
     // The largest record that stays whole follows from this.
     goal.answer_bytes = goal.answer_bytes.min(place.pool_bytes() / 2);
-    let (topic, deadline) = (&source.topic, goal.deadline);
+    let topic = &source.topic;
+    let deadline = goal.deadline;
     let preferred = likely(goal.filter.key.as_deref(), topic.partitions()?);
     let mut fetcher = Fetcher::new(source, ranges, goal.order, preferred, place.bytes());
     let mut lookup = Lookup::new(&topic.caller, &topic.name);
@@ -99,7 +100,8 @@ pub(crate) async fn scan(
     let (decoder, _) = lookup.find(finder.schema_ids()).await;
     let (hits, mut finder) = topic.work(move || (finder.answer(&decoder), finder)).await?;
     place.fit(hits.iter().map(|hit| hit.2.len()).sum())?;
-    let (unread, mut unreachable) = (finder.unread(), fetcher.unreachable);
+    let unread = finder.unread();
+    let mut unreachable = fetcher.unreachable;
     unreachable.append(&mut finder.unreachable);
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
     let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };

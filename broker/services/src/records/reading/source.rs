@@ -56,7 +56,8 @@ impl Source {
         timestamp: Timestamp,
         unreachable: &mut Reasons,
     ) -> Result<ListedOffsets, ServiceError> {
-        let (topic, mut listed) = (&self.topic, ListedOffsets::new());
+        let topic = &self.topic;
+        let mut listed = ListedOffsets::new();
         let leaders = &|_: &str, partition| Some(topic.at(topic.leader(partition)?));
         let ask = LeaderClient {
             brokers: &self.client(),

@@ -42,21 +42,26 @@ impl Log {
     }
 
     fn random(random: &mut Random, is_sorted: bool) -> Self {
-        let (mut log, mut segment, mut time) = (Self::default(), 0, 0);
+        let mut log = Self::default();
+        let mut segment = 0;
+        let mut time = 0;
         for _ in 0..1 + random.below(25) {
             segment += usize::from(random.below(8) == 0);
             log.end += [0, 0, 0, 3, 1_000_000][random.below(5)];
-            let (first, kind) = (log.end, random.below(6));
+            let first = log.end;
+            let kind = random.below(6);
             let mut batch = BatchBuilder::new(0, Codec::from_number(random.below(9) as u8).unwrap_or_default());
             for offset in first..=first + random.below(8) as i64 {
                 time = if is_sorted { time } else { 0 } + random.below(100) as i64;
-                let (is_hit, length) = (random.below(3) == 0, if random.below(40) == 0 { 40_000 } else { 10 });
+                let is_hit = random.below(3) == 0;
+                let length = if random.below(40) == 0 { 40_000 } else { 10 };
                 batch = batch.push_at(time, Some(if is_hit { &b"hit"[..] } else { b"" }), Some(&vec![b'v'; length]));
                 log.visible.extend((kind > 0).then_some((offset, time, is_hit)));
             }
             log.push(segment, &if kind < 2 { batch.producer(1, 0, 0).transactional() } else { batch }.build().unwrap());
             if let Some(outcome) = [TransactionOutcome::Abort, TransactionOutcome::Commit].get(kind).copied() {
-                let (producer, flow) = (Producer { id: 1, epoch: 0 }, TransactionFlow::V1);
+                let producer = Producer { id: 1, epoch: 0 };
+                let flow = TransactionFlow::V1;
                 let marker = Marker { producer, outcome, flow, coordinator_epoch: 0, decided_at: None };
                 log.push(segment, &marker_batch(&marker, time).unwrap());
                 log.aborted.extend((kind == 0).then_some(first..log.end));
@@ -81,7 +86,8 @@ impl Log {
 }
 
 fn goal(order: Order) -> SearchGoal {
-    let (filter, deadline) = (Arc::default(), Instant::NEVER);
+    let filter = Arc::default();
+    let deadline = Instant::NEVER;
     SearchGoal { filter, order, records: 500, answer_bytes: 1 << 20, read_bytes: u64::MAX, deadline, as_changes: false }
 }
 
@@ -97,7 +103,8 @@ fn page(
         assert!(turn < 1_000, "the windows make no progress: {lanes:?}");
         let wanted = (0..).zip(&mut lanes).filter(|(partition, _)| finder.wants(*partition) && !finder.is_done());
         let Some((partition, lane)) = wanted.min_by_key(|(_, lane)| lane.frontier) else { break };
-        let (log, from) = (&logs[partition as usize], lane.offset());
+        let log = &logs[partition as usize];
+        let from = lane.offset();
         let batches = log.fetch(from, lane.bytes);
         let aborted = log.aborted.iter().filter(|it| it.end > from).map(|it| (it.start, 1)).collect();
         if let Some(offsets) = lane.accept(&batches) {
@@ -115,7 +122,8 @@ fn pages_have_each_visible_record_once_and_in_order() {
     for seed in (0..40).map(|number| first_seed.wrapping_add(number)) {
         println!("seed {seed}");
         let random = &mut Random::new(seed);
-        let (order, is_sorted) = ([Order::Oldest, Order::Newest][random.below(2)], random.below(2) == 0);
+        let order = [Order::Oldest, Order::Newest][random.below(2)];
+        let is_sorted = random.below(2) == 0;
         let logs: Vec<Log> = (0..3).map(|_| Log::random(random, is_sorted)).collect();
         let range = |log: &Log| random.below(4).min(log.end as usize - 1) as i64..log.end;
         let mut unread: BTreeMap<i32, Range<Offset>> = (0..).zip(logs.iter().map(range)).collect();
@@ -163,7 +171,8 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
     let mut many = BatchBuilder::new(0, Codec::None);
     many.append(0, &RecordFields { key: None, value: None, headers: std::iter::repeat_n((&b""[..], None), 20_000) });
     log.push(0, &many.build().unwrap());
-    let (logs, mut unread) = ([log], BTreeMap::from([(0, 0..4)]));
+    let logs = [log];
+    let mut unread = BTreeMap::from([(0, 0..4)]);
     let goal = SearchGoal { answer_bytes: 30_000, read_bytes: 32 << 20, ..goal(Order::Oldest) };
     let mut next = || {
         let (hits, finder) = page(&logs, &mut unread, &goal);
@@ -210,10 +219,12 @@ fn shipped(values: &[(i32, u8)], goal: SearchGoal, is_certain: bool) -> (Vec<Off
     let schema = Arc::new(Schema::parse(Format::Avro, &text, &[]).unwrap());
     let value = |(id, index): &(i32, u8)| [&[0][..], &id.to_be_bytes()[..], &[index * 2][..]].concat();
     let batch = values.iter().fold(BatchBuilder::new(0, Codec::None), |batch, it| batch.push(None, Some(&value(it))));
-    let (batches, end) = (batch.build().ok(), values.len() as i64);
+    let batches = batch.build().ok();
+    let end = values.len() as i64;
     let goal =
         SearchGoal { filter: Arc::new(Filter { contains: vec!["SHIPPED".into()], ..Filter::default() }), ..goal };
-    let (mut unread, mut found) = (BTreeMap::from([(0, 0..end)]), Vec::new());
+    let mut unread = BTreeMap::from([(0, 0..end)]);
+    let mut found = Vec::new();
     loop {
         let mut finder = Finder::new("t".into(), &unread, goal.clone(), Fake::new());
         finder.decoding = Decoding::of(&goal.filter);

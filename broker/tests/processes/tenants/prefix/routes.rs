@@ -62,7 +62,8 @@ fn ask(teams: &Teams, user: &str, method: &str, path: &str, body: &str) -> (u16,
 #[test]
 fn each_route_admits_exactly_its_users() {
     let teams = Teams::start(&[REGISTRY]);
-    let (guid, (_, table)) = (prepare(&teams), teams.cli("admin", "docs routes"));
+    let guid = prepare(&teams);
+    let (_, table) = teams.cli("admin", "docs routes");
     let mut untried: BTreeSet<_> = table.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect();
     let mut differences = Vec::new();
     for row in include_str!("routes.txt").lines().filter(|row| !row.starts_with('#')) {

@@ -123,7 +123,9 @@ impl ConsumerCore {
         if let Some(id) = response.member_id.filter(|id| !id.is_empty()) {
             group.member_id = id.to_string();
         }
-        (group.generation, group.last_contact, group.failures) = (response.member_epoch, now, 0);
+        group.generation = response.member_epoch;
+        group.last_contact = now;
+        group.failures = 0;
         member.awaits_epoch = false;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();

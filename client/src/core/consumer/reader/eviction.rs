@@ -42,9 +42,11 @@ impl Reader {
         if let Some((records, epoch, last)) = open {
             let (excerpt, cut) = records.excerpt(self.position, share);
             let last = cut.unwrap_or(last);
-            (self.records, self.next_fetch) = (Some((excerpt, epoch, last)), last.saturating_add(1));
+            self.records = Some((excerpt, epoch, last));
+            self.next_fetch = last.saturating_add(1);
         }
-        (self.receipts.pinned, self.receipts.must_detach) = (Pinned::default(), self.receipts.lent.is_some());
+        self.receipts.pinned = Pinned::default();
+        self.receipts.must_detach = self.receipts.lent.is_some();
         Ok(())
     }
 

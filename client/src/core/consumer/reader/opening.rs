@@ -35,12 +35,14 @@ impl Reader {
                 self.lacks_room = true;
                 return Ok(false);
             }
-            let (size, epoch, last) =
-                (batch.header.total_bytes(), batch.header.leader_epoch, batch.header.last_offset());
+            let size = batch.header.total_bytes();
+            let epoch = batch.header.leader_epoch;
+            let last = batch.header.last_offset();
             self.buffered = self.buffered.saturating_sub(size);
             self.batches = self.batches.saturating_sub(1);
             let Some(records) = open(chunk, &batch, config)? else {
-                (self.position, self.leader_epoch) = (self.position.max(last.saturating_add(1)), epoch);
+                self.position = self.position.max(last.saturating_add(1));
+                self.leader_epoch = epoch;
                 continue;
             };
             self.has_read_transaction |= batch.header.is_transactional();

@@ -26,7 +26,8 @@ fn closing_ends_all_lookups() {
     // Close with two calls pending: the offset lookup waits for a leader, and the OffsetFetch for its retry.
     core.close(net.now);
     core.advance(net.now);
-    let (mut offsets, mut found) = (None, None);
+    let mut offsets = None;
+    let mut found = None;
     while let Some(event) = core.poll_event() {
         match event {
             ConsumerEvent::Offsets(id, result) if id == asked => offsets = Some(result),

@@ -13,7 +13,8 @@ const TOPIC: Uuid = Uuid::from_u128(1);
 
 fn start(instance: Option<&str>) -> (ConsumerCore, Net) {
     let mut config = group(Assignor::Range);
-    (config.auto_commit, config.group_instance_id) = (false, instance.map(str::to_owned));
+    config.auto_commit = false;
+    config.group_instance_id = instance.map(str::to_owned);
     let core = ConsumerCore::with_protocol(config, GroupProtocol::consumer(), Random::new(1)).expect("valid");
     (core, Net::new(&[("t", &[(2, 1), (2, 1)])]))
 }

@@ -53,7 +53,8 @@ impl Backlog {
             if let Some((number, offset)) = asked.min_by_key(|(number, _)| (*number <= self.last_served, *number)) {
                 self.batch[..8].copy_from_slice(&(offset - offset % 10).to_be_bytes());
                 response = fetched(1, number, ErrorCode::None, self.batch.clone());
-                (self.last_served, self.served) = (number, self.served + 1);
+                self.last_served = number;
+                self.served = self.served + 1;
             }
             self.net.answer(&mut self.core, &sent, response);
         }
@@ -180,7 +181,8 @@ fn quick_handlers_and_slow_polls_need_each_batch_once() {
 
 #[test]
 fn fetches_stay_small_after_an_eviction_until_the_reader_keeps_up() {
-    let (mut reader, mut now) = (reader::Reader::new(reader::Stage::Reading), millrace_types::Instant::ZERO);
+    let mut reader = reader::Reader::new(reader::Stage::Reading);
+    let mut now = millrace_types::Instant::ZERO;
     let response = Bytes::from(batch(0, &["a"]));
     reader.fetched(response.clone(), Vec::new()).expect("intact");
     assert!(response.is_unique(), "no reader keeps its response alive");

@@ -8,7 +8,9 @@ use crate::config::Assignor;
 pub(super) fn stocked() -> (ConsumerCore, Net) {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = member(Assignor::Range, &mut net);
-    (core.config.auto_commit, core.has_listener, core.drain_timeout) = (false, false, Duration::ZERO);
+    core.config.auto_commit = false;
+    core.has_listener = false;
+    core.drain_timeout = Duration::ZERO;
     supply(&mut core, &mut net);
     (core, net)
 }

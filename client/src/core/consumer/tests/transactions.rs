@@ -16,7 +16,8 @@ fn read_committed_skips_aborted_records_and_markers() {
     ] {
         let mut net = Net::new(&[("t", &[(1, 1)])]);
         let mut config = config();
-        (config.isolation, config.check_crcs) = (isolation, false);
+        config.isolation = isolation;
+        config.check_crcs = false;
         let mut core = reading(config, &mut net);
         let sent = net.next();
         // Producer 7 writes a record at offset 10 and aborts it with a marker at 14. The record at 15 belongs to its
@@ -40,8 +41,11 @@ fn read_committed_skips_aborted_records_and_markers() {
 #[test]
 fn each_setting_that_breaks_exactly_once_is_refused_by_name() {
     for key in ["enable.auto.commit", "isolation.level", "auto.offset.reset"] {
-        let (mut config, mut net) = (group(Assignor::Range), Net::new(&[("t", &[(1, 1)])]));
-        (config.auto_commit, config.isolation, config.check_crcs) = (false, Isolation::ReadCommitted, false);
+        let mut config = group(Assignor::Range);
+        let mut net = Net::new(&[("t", &[(1, 1)])]);
+        config.auto_commit = false;
+        config.isolation = Isolation::ReadCommitted;
+        config.check_crcs = false;
         match key {
             "enable.auto.commit" => config.auto_commit = true,
             "isolation.level" => config.isolation = Isolation::ReadUncommitted,
@@ -77,7 +81,8 @@ fn marker(offset: i64, producer: i64, kind: u8) -> Vec<u8> {
 fn batches_without_records_are_stepped_over() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = config();
-    (config.isolation, config.check_crcs) = (Isolation::ReadCommitted, false);
+    config.isolation = Isolation::ReadCommitted;
+    config.check_crcs = false;
     let mut core = reading(config, &mut net);
     // Bytes 23 to 26 of a batch are the distance between its first and last offset.
     let emptied = |base: i64, last_delta: i32| {

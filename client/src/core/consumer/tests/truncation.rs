@@ -57,7 +57,8 @@ fn a_recreated_topic_is_read_from_its_beginning() {
         assert_eq!(fetch_offsets(&sent), [(0, 12)]);
         // Recreate the topic on the same broker. Its leader epoch restarts at 0, so only the new topic id shows that
         // the topic was recreated.
-        (net.topics, net.recreated) = (vec![("t", vec![(1, 0)])], 1);
+        net.topics = vec![("t", vec![(1, 0)])];
+        net.recreated = 1;
         net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::UnknownTopicId, Vec::new()));
         net.pass(&mut core, 300 * MILLI);
         if reset == OffsetReset::None {
@@ -89,7 +90,8 @@ fn back_at_the_old_topic(epoch: i32) -> (Net, ConsumerCore) {
     // Two rounds: the metadata first shows the recreated topic, then the old one again. `id` is the topic id before the
     // round. `next` is the new value of `net.recreated`, which forms the upper 64 bits of the topic id.
     for (id, next, epoch) in [(1, 1, 5), ((1 << 64) + 1, 0, epoch)] {
-        (net.topics, net.recreated) = (vec![("t", vec![(1, epoch)])], next);
+        net.topics = vec![("t", vec![(1, epoch)])];
+        net.recreated = next;
         let sent = std::iter::from_fn(|| net.next_of(ApiKey::Fetch)).last().expect("a fetch of the current topic");
         net.answer(&mut core, &sent, fetched(id, 0, ErrorCode::UnknownTopicId, Vec::new()));
         net.pass(&mut core, 300 * MILLI);

@@ -22,7 +22,8 @@ fn a_failed_condition_fails_its_whole_batch_and_no_other() {
     identify(&mut core, &mut net, 7);
 
     let unmet = Unmet { record: 1, condition: Condition::Offset, expected: 0, found: 2 };
-    let (done, gap) = (ErrorCode::None, ErrorCode::OutOfOrderSequenceNumber);
+    let done = ErrorCode::None;
+    let gap = ErrorCode::OutOfOrderSequenceNumber;
     for (expected, demands, (epoch, sequence), code) in [
         ("a", false, (0, 0), done),
         ("bc", true, (0, 1), ErrorCode::InvalidRecord),

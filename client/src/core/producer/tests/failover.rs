@@ -135,7 +135,8 @@ fn batches_in_flight_to_a_deleted_topic_are_sent_to_the_recreated_one() {
     let (mut core, _unanswered) = three_in_flight(&mut net);
     // Broker 1, the old leader, hangs for good. The topic is recreated on broker 2, with leader epoch 0 instead of 5.
     net.stopped = vec![9001];
-    (net.topics, net.recreated) = (vec![("t", vec![(2, 0)])], 1);
+    net.topics = vec![("t", vec![(2, 0)])];
+    net.recreated = 1;
     let (first, took) = sent_to_the_new_leader(&mut core, &mut net);
     assert!(took <= 510 * MILLI, "{took:?}: one silence time-out");
     let others = net.sent.iter().filter(|sent| sent.port == 9002).count();
@@ -152,7 +153,8 @@ fn batches_that_may_be_in_the_recreated_topic_are_not_duplicated() {
     let mut net = Net::new(&[("t", &[(1, 5)])]);
     let (mut core, _unanswered) = three_in_flight(&mut net);
     net.stopped = vec![9001];
-    (net.topics, net.recreated) = (vec![("t", vec![(2, 0)])], 1);
+    net.topics = vec![("t", vec![(2, 0)])];
+    net.recreated = 1;
     let (first, _) = sent_to_the_new_leader(&mut core, &mut net);
     // The new leader refuses the first batch as out of order. All three batches were in flight when the topic was
     // recreated, so a possible cause is that the second or third is already in the new topic. The producer must fail

@@ -36,8 +36,10 @@ fn the_reported_outcome_of_each_batch_matches_the_log() {
         let mut random = Random::new(seed);
         let mut net = Net::new(&[("t", &[(1, 1)])]);
         let mut config = config();
-        (config.linger, config.batch_size) = (Duration::ZERO, 1);
-        (config.client.request_timeout, config.delivery_timeout) = (300 * MILLI, 400 * MILLI);
+        config.linger = Duration::ZERO;
+        config.batch_size = 1;
+        config.client.request_timeout = 300 * MILLI;
+        config.delivery_timeout = 400 * MILLI;
         let mut core = start(config, &mut net);
         send(&mut core, &net, 0, "0");
         net.run(&mut core);

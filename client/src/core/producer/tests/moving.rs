@@ -33,7 +33,8 @@ impl Brokers {
         let uncommitted = self.log.len() - self.committed;
         self.log.truncate(self.committed + random.below(uncommitted + 1));
         self.committed = self.log.len();
-        (self.leader, self.epoch) = (1 + self.leader % 3, self.epoch + 1);
+        self.leader = 1 + self.leader % 3;
+        self.epoch = self.epoch + 1;
         net.topics = vec![("t", vec![(self.leader, self.epoch)])];
     }
 }
@@ -114,7 +115,8 @@ fn every_record_is_in_the_log_once_and_in_order() {
             net.pass(&mut core, MILLI * u32::try_from(random.below(80)).expect("small"));
             check(&mut core, seed);
         }
-        (net.dead, net.stopped) = (Vec::new(), Vec::new());
+        net.dead = Vec::new();
+        net.stopped = Vec::new();
         for _ in 0..3_000 {
             while serve(&mut brokers, &mut random, &mut core, &mut net) {}
             net.pass(&mut core, 10 * MILLI);

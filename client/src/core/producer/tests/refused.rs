@@ -53,9 +53,12 @@ fn a_batch_that_is_too_large_is_sent_in_smaller_ones() {
 
 #[test]
 fn the_batches_behind_a_refused_one_wait_and_time_out_with_its_message() {
-    let (mut net, mut config) = (Net::new(&[("t", &[(1, 1)])]), config());
-    (config.linger, config.batch_size) = (Duration::ZERO, 1);
-    (config.client.request_timeout, config.delivery_timeout) = (300 * MILLI, 400 * MILLI);
+    let mut net = Net::new(&[("t", &[(1, 1)])]);
+    let mut config = config();
+    config.linger = Duration::ZERO;
+    config.batch_size = 1;
+    config.client.request_timeout = 300 * MILLI;
+    config.delivery_timeout = 400 * MILLI;
     let mut core = start(config, &mut net);
     for value in ["a", "b"] {
         send(&mut core, &net, 0, value);

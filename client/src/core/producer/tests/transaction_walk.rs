@@ -23,7 +23,9 @@ impl Model {
             RequestKind::InitProducerId(request) => {
                 assert!(!self.is_open, "a new epoch is requested only after the abort");
                 if request.producer_epoch == self.epoch {
-                    (self.epoch, self.next_sequence, self.outcome) = (self.epoch + 1, 0, None);
+                    self.epoch = self.epoch + 1;
+                    self.next_sequence = 0;
+                    self.outcome = None;
                 }
                 let response = InitProducerIdResponse::default().with_producer_id(7.into());
                 ResponseKind::InitProducerId(response.with_producer_epoch(self.epoch))
@@ -60,9 +62,11 @@ impl Model {
         if !is_retry {
             let pending = std::mem::take(&mut self.pending);
             self.committed.extend(pending.into_iter().filter(|_| request.committed));
-            (self.is_open, self.outcome) = (false, Some(request.committed));
+            self.is_open = false;
+            self.outcome = Some(request.committed);
             if is_v2 {
-                (self.epoch, self.next_sequence) = (self.epoch + 1, 0);
+                self.epoch = self.epoch + 1;
+                self.next_sequence = 0;
             }
         }
         let (id, epoch) = if is_v2 { (7, self.epoch) } else { (-1, -1) };
@@ -87,12 +91,15 @@ impl Model {
 
 /// Returns the number of committed records.
 fn walk(seed: u64) -> usize {
-    let (mut random, mut model, mut net) = (Random::new(seed), Model::default(), Net::new(&[("t", &[(2, 1)])]));
+    let mut random = Random::new(seed);
+    let mut model = Model::default();
+    let mut net = Net::new(&[("t", &[(2, 1)])]);
     net.transaction_version = 1 + (seed % 2) as i16;
     let mut core =
         ProducerCore::transactional(config(), TransactionConfig::new("g"), Random::new(seed)).expect("valid");
     core.init_transactions().expect("usable");
-    let (mut written, mut expected) = (Vec::new(), Vec::new());
+    let mut written = Vec::new();
+    let mut expected = Vec::new();
     for step in 0..400 {
         match (core.transaction_state(), random.below(8)) {
             (TransactionState::Ready, _) => {

@@ -200,8 +200,10 @@ fn promises_hold_and_the_mutation_is_noticed() {
 fn the_points_and_the_folders_that_they_pin_have_a_bound() {
     for per_day in [300, 3_000, 30_000] {
         let mut cluster = Cluster::default();
-        let (mut deleted, mut promised) = (0, 0);
-        let (mut most_points, mut most_folders) = (0, 0);
+        let mut deleted = 0;
+        let mut promised = 0;
+        let mut most_points = 0;
+        let mut most_folders = 0;
         let points_per_day = (2 * per_day).min(DAY / STEP);
         for number in 1..=2 * points_per_day {
             cluster.now = number * DAY / points_per_day - STEP;

@@ -59,8 +59,11 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let machine = |_| Machine { disk: SimDisk::new(seed, FaultPlan::default()), process: Process::Down, start: 0 };
-        let (machines, random) = ((0..5).map(machine).collect(), Random::new(seed));
-        let (events, images, bound) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let machines = (0..5).map(machine).collect();
+        let random = Random::new(seed);
+        let events = BTreeMap::new();
+        let images = BTreeMap::new();
+        let bound = BTreeMap::new();
         Self { random, now: 0, events, scheduled: 0, machines, images, bound, reports: Vec::new() }
     }
 
@@ -140,7 +143,8 @@ impl World {
             disk.set_power_off_after(Some(self.random.number() % 25));
         }
         joining::store_unformatted(&disk, unformatted)?;
-        let (seeds, new_cluster_id) = ((0..5).map(address).collect(), self.random.number().to_string());
+        let seeds = (0..5).map(address).collect();
+        let new_cluster_id = self.random.number().to_string();
         let Unformatted { directory_id: directory, names } = unformatted;
         let options = JoinOptions { directory, names, address: address(place), id: None, seeds, new_cluster_id };
         self.machines[place].process = Process::Unformatted(Box::new(Joiner::new(options)), directory);
@@ -151,7 +155,10 @@ impl World {
         let Machine { disk, process: Process::Unformatted(joiner, id), start } = &mut self.machines[place] else {
             return Ok(());
         };
-        let (disk, directory_id, start, mut effects) = (disk.clone(), *id, *start, Vec::new());
+        let disk = disk.clone();
+        let directory_id = *id;
+        let start = *start;
+        let mut effects = Vec::new();
         joiner.step(at_ms(self.now), event, &mut effects);
         for effect in effects {
             match effect {

@@ -82,7 +82,8 @@ fn a_broker_stops_if_a_forced_log_has_given_its_id_to_another_directory() {
         let answers = Ok(vec![answer(&member(1), &known, &lost.greeting()).0]);
         AddressFinder::new(lost, Vec::new()).answered(at_ms(0).instant, own, &address(1), &answers).is_replaced
     };
-    let (lost, empty) = (knowing(2, Vec::new()), Directory::new(Image::new(LocalState::default())));
+    let lost = knowing(2, Vec::new());
+    let empty = Directory::new(Image::new(LocalState::default()));
     assert!(is_replaced(1_000_000_000, &lost));
     assert!(!is_replaced(7, &lost) && !is_replaced(1_000_000_000, &empty));
 }
@@ -117,7 +118,8 @@ fn an_applicant_hears_whether_to_try_again() {
 
 #[test]
 fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_discovery_server() {
-    let (own, third) = (knowing(3, Vec::new()), knowing(3, Vec::new()));
+    let own = knowing(3, Vec::new());
+    let third = knowing(3, Vec::new());
     third.contacts().introduce(moved(3, 7).contact);
     own.hints().set_reachable(BrokerId(2), true);
     let mut address_finder = AddressFinder::new(member(1), vec![address(9)]);
@@ -149,15 +151,19 @@ fn a_lasting_refusal_is_reported_once_a_minute() {
     let greeted =
         [0, 1_000, 2_000, 61_000].map(|ms| address_finder.answered(at_ms(ms).instant, &own, &address(2), &answers));
     let refusal = Some("it belongs to cluster other, and this broker to c".to_owned());
-    let (quiet, reported) = (DiscoveryOutcome::default(), DiscoveryOutcome { refusal, ..DiscoveryOutcome::default() });
+    let quiet = DiscoveryOutcome::default();
+    let reported = DiscoveryOutcome { refusal, ..DiscoveryOutcome::default() };
     assert_eq!(greeted, [quiet.clone(), reported.clone(), quiet, reported]);
 }
 
 #[test]
 fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
     let is_refused = |known: Directory, cluster_id: &str| {
-        let (starts, reported) = (vec![StartId { incarnation: 1, nonce: 1 }], BTreeMap::new());
-        let (broker, to, generation) = (BrokerId(3), BrokerId(4), 0);
+        let starts = vec![StartId { incarnation: 1, nonce: 1 }];
+        let reported = BTreeMap::new();
+        let broker = BrokerId(3);
+        let to = BrokerId(4);
+        let generation = 0;
         let local = LocalBroker {
             cluster_id: "c".to_owned(),
             broker: to,
@@ -167,11 +173,16 @@ fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
             generation,
         };
         let mut sessions = Sessions::new(&local, [], &[], &PeerSettings::default(), Arc::new(known), 1);
-        let (cluster_id, protocol, directory) = (cluster_id.to_owned(), PROTOCOL, directory(3));
-        let (channel, channels, attempt) = (0, 2, 1);
+        let cluster_id = cluster_id.to_owned();
+        let protocol = PROTOCOL;
+        let directory = directory(3);
+        let channel = 0;
+        let channels = 2;
+        let attempt = 1;
         let hello =
             Hello { cluster_id, protocol, broker, to, directory, starts, generation, channel, channels, attempt };
-        let (frame, mut effects) = (hello_frame(&hello).slice(LENGTH_LEN..), Vec::new());
+        let frame = hello_frame(&hello).slice(LENGTH_LEN..);
+        let mut effects = Vec::new();
         sessions.step(at_ms(0), SessionsEvent::Accepted { connection: 1, frame }, &mut effects);
         effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
     };
@@ -183,7 +194,8 @@ fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
 fn sole_broker(id: u16, has_topic: bool) -> SoleBroker {
     let me = Member { cluster_id: id.to_string(), ..member(id) };
     let mut image = founded(&me);
-    let (assignments, configs) = (Vec::new(), Vec::new());
+    let assignments = Vec::new();
+    let configs = Vec::new();
     let topic = NewTopic { name: "t".to_owned(), partitions: 1, replication_factor: 1, assignments, configs };
     let create = Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: !has_topic });
     plan(&image, &mut TopicIds::new(1), create).entry.iter().for_each(|entry| apply(&mut image, entry).unwrap());
@@ -197,7 +209,9 @@ fn of_two_empty_clusters_the_greater_id_yields_and_one_with_topics_never_does() 
         let results: BTreeMap<_, _> = (7..).map(address).zip(others.iter().map(result)).collect();
         me.decide(&[(address(0), Ok(vec![me.answer()]))].into_iter().chain(results).collect::<Vec<_>>())
     };
-    let (low, high, full) = (sole_broker(1, false), sole_broker(2, false), sole_broker(3, true));
+    let low = sole_broker(1, false);
+    let high = sole_broker(2, false);
+    let full = sole_broker(3, true);
     let running = Some(Answer::Bound(member(4).stated(JoinDecision::Noted)));
     assert_eq!(decide(&full, &[running.clone(), None]), SoleBrokerDecision::Refuse(address(7), "c".to_owned()));
     assert_eq!(decide(&full, &[Some(low.answer()), None]), SoleBrokerDecision::Start);
@@ -225,8 +239,9 @@ fn a_copy_of_a_broker_that_is_alone_yields_or_is_refused() {
         other.contacts[0].address = address(place);
         Answer::Bound(other)
     };
-    let (empty, full, refused) =
-        (sole_broker(2, false), sole_broker(2, true), SoleBrokerDecision::RefuseCopy(address(7)));
+    let empty = sole_broker(2, false);
+    let full = sole_broker(2, true);
+    let refused = SoleBrokerDecision::RefuseCopy(address(7));
     let cluster_id = empty.answer().bound().unwrap().cluster_id.clone();
     for running in [2, 4] {
         let running =

@@ -25,14 +25,17 @@ fn address(place: usize) -> PeerAddress {
 
 /// The first process of broker `id` in the cluster "c". Its directory id and its port both equal `id`.
 pub(crate) fn member(id: u16) -> Member {
-    let (broker, address) = (BrokerId(id.into()), address(id.into()));
+    let broker = BrokerId(id.into());
+    let address = address(id.into());
     let contact = Contact { broker, directory: directory(id.into()), incarnation: 1, address };
     Member { cluster_id: "c".to_owned(), founder: directory(0), contact }
 }
 
 fn registration(member: &Member) -> Change {
     let Contact { broker: id, directory, incarnation, address } = member.contact.clone();
-    let (role, peer, feature_level) = (BrokerRole::Data, Some(address), FEATURE_LEVEL);
+    let role = BrokerRole::Data;
+    let peer = Some(address);
+    let feature_level = FEATURE_LEVEL;
     let endpoints = Vec::new();
     Change::RegisterBroker(Broker {
         id,

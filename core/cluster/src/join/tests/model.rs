@@ -28,8 +28,10 @@ impl Node {
     /// A broker without a cluster, with the directory id `id`. Addresses are plain numbers here: `place` is this
     /// broker's address, and `seeds` are those of its seeds.
     pub(super) fn new(place: usize, id: u128, seeds: impl IntoIterator<Item = usize>) -> Self {
-        let (directory, seeds) = (directory(id), seeds.into_iter().map(address).collect());
-        let (address, new_cluster_id) = (address(place), directory.to_string());
+        let directory = directory(id);
+        let seeds = seeds.into_iter().map(address).collect();
+        let address = address(place);
+        let new_cluster_id = directory.to_string();
         let stored = JoinOptions { directory, names: None, address, id: None, seeds, new_cluster_id };
         Self::Unformatted { rules: Box::new(Unformatted::new(stored.clone())), stored: Box::new(stored) }
     }

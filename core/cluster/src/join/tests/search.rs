@@ -139,7 +139,8 @@ fn successors(steps: &mut Steps, state: State, size: usize, spares: &[Vec<u32>])
         }
         for spare in spares.get(at).into_iter().flatten().filter(|_| state[3] == NOBODY) {
             let mut after = state;
-            (after[at], after[3]) = (*spare, state[at]);
+            after[at] = *spare;
+            after[3] = state[at];
             next.push(after);
         }
     }
@@ -154,8 +155,10 @@ fn search(size: usize, replacements: &[u128], max_states: usize) -> Found {
         first[place] = steps.add(Node::new(place, id, 0..size));
         spares.push(replacements.iter().map(|id| steps.add(Node::new(place, *id, 0..size))).collect());
     }
-    let (mut seen, mut queue) = (HashSet::from([first]), VecDeque::from([first]));
-    let (mut open_after_replacement, mut united) = (0, 0);
+    let mut seen = HashSet::from([first]);
+    let mut queue = VecDeque::from([first]);
+    let mut open_after_replacement = 0;
+    let mut united = 0;
     while let Some(state) = queue.pop_front().filter(|_| seen.len() < max_states) {
         let nodes = || state.iter().filter_map(|id| steps.nodes.get(*id as usize));
         let founders: Vec<Option<DirectoryId>> = nodes().map(Node::founder).collect();
@@ -169,7 +172,8 @@ fn search(size: usize, replacements: &[u128], max_states: usize) -> Found {
         queue.extend(successors(&mut steps, state, size, &spares).into_iter().filter(|next| seen.insert(*next)));
     }
     let found = Found { states: seen.len(), is_exhaustive: seen.len() < max_states, open_after_replacement, united };
-    let (states, all) = (found.states, found.is_exhaustive);
+    let states = found.states;
+    let all = found.is_exhaustive;
     println!("{size} brokers, replacements {replacements:?}: {states} states, exhaustive: {all}");
     found
 }

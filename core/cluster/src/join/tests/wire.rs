@@ -28,7 +28,8 @@ fn exchange(
     discovery: &DiscoveryRequest,
     answer: &Answer,
 ) -> Result<(), (u8, DiscoveryError)> {
-    let (caller, callee) = (ring(caller), ring(callee));
+    let caller = ring(caller);
+    let callee = ring(callee);
     let (mut calling, first) = Exchange::call(caller.as_ref(), [1; 16]);
     assert!(is_discovery(&received(first.clone())));
     let (called, second) = Exchange::accept(callee.as_ref(), [2; 16], received(first)).map_err(|error| (1, error))?;
@@ -55,7 +56,8 @@ fn a_proof_fits_only_its_own_place() {
     let keys = ring(&["01"]);
     let (mut calling, first) = Exchange::call(keys.as_ref(), [1; 16]);
     let accept = |nonce| Exchange::accept(keys.as_ref(), nonce, received(first.clone())).unwrap();
-    let ((called, second), (later, _)) = (accept([2; 16]), accept([3; 16]));
+    let (called, second) = accept([2; 16]);
+    let (later, _) = accept([3; 16]);
     let third = received(calling.discovery(received(second), &member(2).greeting()).unwrap());
     assert_eq!(later.read_discovery(third.clone()), Err(DiscoveryError::KeyWrong), "another exchange");
     assert_eq!(calling.read_answer(third.clone()), Err(DiscoveryError::KeyWrong), "another step");

@@ -99,7 +99,8 @@ fn datagrams_may_overtake_each_other_within_the_window() {
 
 #[test]
 fn a_random_nonce_is_accepted_once_and_only_until_its_broker_restarts() {
-    let (mut guard, old) = (ReplayGuard::new(BROKERS[0], 1), BROKERS[1]);
+    let mut guard = ReplayGuard::new(BROKERS[0], 1);
+    let old = BROKERS[1];
     let mut check = |number: usize, writer: Process, start| {
         let mut nonce = [0; NONCE_LENGTH];
         nonce[8..16].copy_from_slice(&(number as u64).to_be_bytes());

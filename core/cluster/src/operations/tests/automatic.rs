@@ -147,7 +147,8 @@ fn nothing_begins_during_a_disturbance() {
 #[test]
 fn it_gives_way_to_each_disturbance_and_resumes_afterwards() {
     for disturbance in &DISTURBANCES {
-        let (mut world, name) = (rebalancing(), disturbance.name);
+        let mut world = rebalancing();
+        let name = disturbance.name;
         disturbance.last(&mut world, if name == "down" { 35_000 } else { 5_000 });
         assert_eq!(outcomes(&world), [Ended::Done], "{name}");
         assert!(moving(&world.image).all(|(.., known)| known.reassignment.as_ref().unwrap().operation != Some(1)));

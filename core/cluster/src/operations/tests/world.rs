@@ -106,7 +106,8 @@ impl World {
             let core = Operations::new(*id, Arc::clone(&directory));
             (id.0, Side { core, directory, limits: BTreeMap::new(), transfers: Vec::new() })
         };
-        let (sides, (cuts, events)) = (image.brokers().keys().map(side).collect(), Default::default());
+        let sides = image.brokers().keys().map(side).collect();
+        let (cuts, events) = Default::default();
         let mut world = Self {
             ms: 0,
             image,
@@ -230,7 +231,8 @@ impl World {
         let topic = self.image.topic("t").unwrap();
         partitions.retain(|partition| topic.assignment(partition.partition).unwrap().replicas.contains(&from));
         let size = |partition| Size { partition, bytes: self.partition_bytes, skipped: self.skipped, start: 0, end: 1 };
-        let (sizes, space) = (partitions.into_iter().map(size).collect(), self.space.get(&from.0).cloned());
+        let sizes = partitions.into_iter().map(size).collect();
+        let space = self.space.get(&from.0).cloned();
         let body = Message::Sizes { token, sizes, space }.encode().body;
         self.events.push_back((to, OperationsEvent::Subsystem { from, body }));
     }

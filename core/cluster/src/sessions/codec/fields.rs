@@ -33,9 +33,12 @@ impl Field<PeerFormat> for Configuration {
     }
 
     fn get(from: &mut Reader<'_, PeerFormat>, name: &'static str) -> Result<Self, FieldError> {
-        let (id, mut voters, mut cut) = (from.get(name)?, Vec::new(), None);
+        let id = from.get(name)?;
+        let mut voters = Vec::new();
+        let mut cut = None;
         for at in 0..from.count(1, "voters")? {
-            let (key, [is_witness, has_cut]) = (from.get("voter")?, from.flags("role")?);
+            let key = from.get("voter")?;
+            let [is_witness, has_cut] = from.flags("role")?;
             if has_cut && at > 0 {
                 return Err(FieldError::Invalid("role"));
             }

@@ -14,7 +14,8 @@ fn read(frame: Bytes) {
         Ok(PeerFrame::HelloRefused(refusal)) => return assert!(!refused_frame(refusal).is_empty()),
         Ok(PeerFrame::Keepalive { tick }) => keepalive_frame(tick),
         Ok(PeerFrame::Messages(messages)) => {
-            let (mut batch, mut scratch) = (Batch::new(), BytesMut::new());
+            let mut batch = Batch::new();
+            let mut scratch = BytesMut::new();
             messages.into_iter().for_each(|message| batch.push(encode_message(&mut scratch, message)));
             batch.finish().to_bytes()
         }

@@ -72,7 +72,8 @@ fn nonce(rng: &mut SeededRng) -> u32 {
 
 fn configuration_id(rng: &mut SeededRng) -> ConfigurationId {
     let mut half = || u32::try_from(number(rng) >> 31).expect("32 bits");
-    let (generation, version) = (half(), half());
+    let generation = half();
+    let version = half();
     ConfigurationId { generation, epoch: epoch(rng), version }
 }
 

@@ -113,15 +113,19 @@ impl Hello {
     }
 
     pub(crate) fn read(from: &mut Reader<'_, PeerFormat>) -> Result<Self, FieldError> {
-        let (protocol, length) = (from.get("protocol")?, from.get::<u8>("cluster id")?);
+        let protocol = from.get("protocol")?;
+        let length = from.get::<u8>("cluster id")?;
         let cluster_id = from.text(length.into(), "cluster id")?.to_owned();
-        let (broker, to, directory) = (from.get("broker")?, from.get("receiver")?, from.get("directory")?);
+        let broker = from.get("broker")?;
+        let to = from.get("receiver")?;
+        let directory = from.get("directory")?;
         let starts = match from.count(START_LEN, "starts")? {
             count @ ..=MAX_STARTS => from.repeat(count, "start")?,
             _ => return Err(FieldError::Invalid("starts")),
         };
-        let (generation, (channel, channels), attempt) =
-            (from.get("generation")?, from.get("shard")?, from.get("attempt")?);
+        let generation = from.get("generation")?;
+        let (channel, channels) = from.get("shard")?;
+        let attempt = from.get("attempt")?;
         Ok(Self { cluster_id, protocol, broker, to, directory, starts, generation, channel, channels, attempt })
     }
 }

@@ -42,7 +42,8 @@ impl PeerMessage {
             _ if protocol >= 4 => {}
             Message::Fetch(request) => (request.prefix, request.keeps_tombstones, request.nonce) = (None, None, 0),
             Message::FetchResponse(response) => {
-                (response.compacted.cleaned, response.keeps_tombstones) = (0, false);
+                response.compacted.cleaned = 0;
+                response.keeps_tombstones = false;
                 response.body.epoch_markers_mut().iter_mut().for_each(|epoch_marker| epoch_marker.nonce = 0);
             }
             _ => {}
@@ -111,7 +112,8 @@ pub(crate) fn read_messages(from: &mut Reader<'_, PeerFormat>) -> Result<Vec<Pee
 }
 
 fn read_message(from: &mut Reader<'_, PeerFormat>) -> Result<PeerMessage, FieldError> {
-    let (partition, to) = (from.get("partition")?, from.get("directory")?);
+    let partition = from.get("partition")?;
+    let to = from.get("directory")?;
     let stream = from.when::<(u8, u32)>(from.rest().first() == Some(&Kind::STREAM), "stream")?;
     let mut message = match from.get("the kind of a message")? {
         Kind::VOTE => Message::Vote(from.get("vote")?),

@@ -28,7 +28,8 @@ fn body(frame: &Frame) -> Bytes {
 }
 
 fn frame_of(messages: &[PeerMessage]) -> Frame {
-    let (mut batch, mut scratch) = (Batch::new(), BytesMut::new());
+    let mut batch = Batch::new();
+    let mut scratch = BytesMut::new();
     for message in messages {
         batch.push(encode_message(&mut scratch, message.clone()));
     }
@@ -65,7 +66,8 @@ fn every_kind_of_message_is_read_as_it_was_written() {
 fn hello_and_refusal_are_read_as_they_were_written() {
     proptest::proptest!(|(seed in proptest::prelude::any::<u64>())| {
         let mut rng = SeededRng::congruential(seed);
-        let (hello, refusal) = (generate::hello(&mut rng), generate::refusal(&mut rng));
+        let hello = generate::hello(&mut rng);
+        let refusal = generate::refusal(&mut rng);
         let PeerFrame::Hello(read) = decode(body(&hello_frame(&hello).into())).expect("a hello") else {
             panic!("no hello")
         };
@@ -180,7 +182,8 @@ fn response(body: FetchBody) -> Message {
 
 /// One message of each kind, with its name.
 fn samples() -> Vec<(&'static str, Message)> {
-    let (position, acknowledged) = (Position { epoch: 4, offset: 40 }, Acknowledged { epoch: 4, offset: 38 });
+    let position = Position { epoch: 4, offset: 40 };
+    let acknowledged = Acknowledged { epoch: 4, offset: 38 };
     let below = EpochStart { epoch: 3, start: 6, nonce: 0 };
     let vote = VoteRequest { epoch: 5, pre: true, transfer: Some(key(1)), position, configuration: configuration() };
     let vote_response = VoteResponse {

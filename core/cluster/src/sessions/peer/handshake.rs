@@ -149,7 +149,8 @@ impl Peer {
         } else if busy && hello.channels != self.channels() {
             return Err(Refusal::Malformed);
         }
-        (self.remote, self.protocol) = (Some(remote), hello.protocol);
+        self.remote = Some(remote);
+        self.protocol = hello.protocol;
         Ok(remote)
     }
 

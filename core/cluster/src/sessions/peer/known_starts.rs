@@ -212,7 +212,8 @@ mod tests {
         known_starts.hear_wal_heartbeat(DIRECTORY, 4, 99);
         let mut verdict =
             |protocol, starts: &[(u64, u64)]| known_starts.verify(&Hello { protocol, ..hello(starts) }).err();
-        let (refused, restored) = (Some(Refusal::History { known: 5 }), 7 << millrace_types::START_BITS);
+        let refused = Some(Refusal::History { known: 5 });
+        let restored = 7 << millrace_types::START_BITS;
         assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 8)]), refused);
         assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 8), (7, 100)]), refused);
         assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 9), (7, 0)]), None, "the original");

@@ -101,7 +101,8 @@ impl Health {
     /// is longer. The factor is at most `SCALE_MAX`.
     #[mutation(DeposeWhenSilent => settings.silence())]
     pub(crate) fn timeout(&self, settings: &PeerSettings) -> Duration {
-        let (timeout, interval) = (settings.silence(), micros(settings.keepalive).max(1));
+        let timeout = settings.silence();
+        let interval = micros(settings.keepalive).max(1);
         let extra = u128::from(micros(timeout)) * u128::from(micros(self.lag)) / u128::from(interval);
         let extra = Duration::from_micros(u64::try_from(extra).unwrap_or(u64::MAX));
         timeout.saturating_add(extra).min(timeout * Self::SCALE_MAX).max(settings.session_timeout)
@@ -129,7 +130,9 @@ mod tests {
 
     #[test]
     fn a_rate_is_kept_over_any_second() {
-        let (mut quota, rate, frame) = (Quota::default(), 1_000_000, 64_000);
+        let mut quota = Quota::default();
+        let rate = 1_000_000;
+        let frame = 64_000;
         let mut sent = 0;
         for now in (1_000_000..4_000_000).step_by(500).map(Instant::from_micros) {
             while quota.ready() <= now {
@@ -142,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_raised_rate_applies_to_the_bytes_sent_ahead() {
-        let (mut quota, now) = (Quota::default(), Instant::from_micros(1_000_000));
+        let mut quota = Quota::default();
+        let now = Instant::from_micros(1_000_000);
         quota.spend(now, 1_000_000, 10_000);
         quota.reprice(now, 10_000, 1_000_000);
         assert_eq!(quota.ready(), now.after(Duration::from_secs(1) - BURST));

@@ -43,7 +43,8 @@ impl Fragments {
     pub(super) fn push(&mut self, message: Bytes) -> bool {
         let has_capacity = fits(message.len(), self.sending.len(), self.sending_bytes);
         if has_capacity {
-            (self.last_number, self.is_used) = (self.last_number + 1, true);
+            self.last_number = self.last_number + 1;
+            self.is_used = true;
             self.sending_bytes += message.len();
             self.sending.push_back((self.last_number, message.len(), message));
         }
@@ -117,7 +118,9 @@ mod tests {
     #[test]
     fn a_short_message_overtakes_a_long_one_and_both_arrive_whole() {
         let long: Bytes = (0..3 * MAX_PIECE_BYTES + 1).map(|at| u8::try_from(at % 251).unwrap()).collect();
-        let (mut sender, mut receiver, mut arrived) = (Fragments::default(), Fragments::default(), Vec::new());
+        let mut sender = Fragments::default();
+        let mut receiver = Fragments::default();
+        let mut arrived = Vec::new();
         assert!(sender.push(long.clone()) && sender.push(Bytes::from_static(b"short")));
         while let Some(frame) = sender.pop() {
             assert!(frame.len() < MAX_PIECE_BYTES + 32);
@@ -132,7 +135,8 @@ mod tests {
 
     #[test]
     fn unfinished_messages_are_bounded() {
-        let (mut pieces, longest) = (Fragments::default(), u32::try_from(MAX_FRAME).unwrap());
+        let mut pieces = Fragments::default();
+        let longest = u32::try_from(MAX_FRAME).unwrap();
         assert!(pieces.receive(piece(1, longest + 1, b"x")).is_err());
         assert!(pieces.receive(piece(2, 1, b"xy")).is_err());
         assert_eq!([3, 4, 5].map(|number| pieces.receive(piece(number, longest, b"x")).is_ok()), [true, true, false]);

@@ -82,14 +82,17 @@ impl Queue {
     /// even if it is too large. Returns `None` if no message is queued.
     pub(crate) fn fill(&mut self, settings: &PeerSettings) -> Option<Batch> {
         self.messages.front()?;
-        let (mut batch, mut count, mut bytes) = (Batch::new(), 0, 0);
+        let mut batch = Batch::new();
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(message) = self.messages.front() {
             let length = message.len();
             if count > 0 && (count >= settings.frame_messages || bytes + length > settings.frame_bytes) {
                 break;
             }
             let Some(message) = self.messages.pop_front() else { break };
-            (count, bytes) = (count + 1, bytes + length);
+            count = count + 1;
+            bytes = bytes + length;
             batch.push(message);
         }
         self.bytes -= bytes;

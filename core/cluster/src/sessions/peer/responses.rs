@@ -33,7 +33,9 @@ pub(crate) struct FetchKey {
 pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
     match &message.message {
         Message::FetchResponse(response) if !message.records.is_empty() && response.stream == 0 => {
-            let (epoch, position, incarnation) = (response.epoch, response.position, response.incarnation);
+            let epoch = response.epoch;
+            let position = response.position;
+            let incarnation = response.incarnation;
             Some(((message.partition, message.to), FetchKey { epoch, position, incarnation }))
         }
         _ => None,

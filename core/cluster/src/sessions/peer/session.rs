@@ -49,7 +49,8 @@ impl Peer {
         let until = now.after(self.settings.handshake_timeout);
         let Some(link) = self.link(channel) else { return };
         link.attempt += 1;
-        (link.unwritten, link.responses) = (0, Responses::default());
+        link.unwritten = 0;
+        link.responses = Responses::default();
         link.state = LinkState::Dialing { until };
         let attempt = link.attempt;
         out.push(SocketEffect::Dial { broker: self.broker, channel, attempt }.into());
@@ -58,13 +59,16 @@ impl Peer {
     /// Completes the handshake of a channel. For the control channel, this begins the session.
     fn open(&mut self, now: Instant, channel: u8, connection: LinkId, out: &mut Output<'_>) {
         let every = self.settings.keepalive;
-        let (is_first, limit) = (self.dials() && self.settings.has_vitals, self.settings.handshake_timeout);
+        let is_first = self.dials() && self.settings.has_vitals;
+        let limit = self.settings.handshake_timeout;
         let lost = MessageLoss { channel, channels: self.channels() };
         let Some(link) = self.link(channel) else { return };
         // The dialer's first keepalive is answered after a round trip, which the handshake has just timed.
         let handshake = if is_first { limit.saturating_sub(link.until().since(now)) } else { Duration::ZERO };
         link.state = LinkState::Open { connection };
-        (link.last_received, link.failures, link.missing_since) = (now.after(handshake), 0, Instant::NEVER);
+        link.last_received = now.after(handshake);
+        link.failures = 0;
+        link.missing_since = Instant::NEVER;
         let has_lost = std::mem::take(&mut link.lost);
         out.push(SocketEffect::Keepalives { connection, every }.into());
         if channel == CONTROL {
@@ -91,7 +95,8 @@ impl Peer {
 
     fn begin_session(&mut self, now: Instant, out: &mut Output<'_>) {
         let Some(remote) = self.remote else { return };
-        (self.up, self.last_received) = (true, now);
+        self.up = true;
+        self.last_received = now;
         self.counters.sessions += 1;
         for link in self.links.iter_mut().skip(1) {
             link.missing_since = now;
@@ -112,7 +117,8 @@ impl Peer {
         if let Some(connection) = link.connection().filter(|_| close) {
             out.push(SocketEffect::Close { connection, why }.into());
         }
-        (link.unwritten, link.responses) = (0, Responses::default());
+        link.unwritten = 0;
+        link.responses = Responses::default();
         // Messages can be lost in state `Confirming` too: this broker has sent none yet, but the peer may have.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         // Calls that wait for a connection are not lost yet.

@@ -164,7 +164,8 @@ fn the_times_of_a_verdict_are_padding_to_an_older_release() {
 #[test]
 fn a_clock_that_has_jumped_judges_timestamps_until_the_others_refute_it() {
     let lead = |cluster: &Cluster, at: usize| {
-        let (clock, raw) = (&cluster.brokers[at].clock, time(cluster.now, cluster.brokers[at].skew));
+        let clock = &cluster.brokers[at].clock;
+        let raw = time(cluster.now, cluster.brokers[at].skew);
         cluster.errors(at).0 + clock.unrefuted_lead(raw, clock.correct(raw))
     };
     for (count, skew) in [2, 3, 5].into_iter().flat_map(|count| [(count, DAY), (count, -DAY)]) {

@@ -12,7 +12,8 @@ pub(super) fn assign(problem: &AssignorInput<'_>) -> Vec<Partitions> {
     for pool in problem.pools() {
         for (topic, count) in pool.topics {
             let mut rest = 0..count;
-            let (share, extra) = (rest.len() / pool.members.len(), rest.len() % pool.members.len());
+            let share = rest.len() / pool.members.len();
+            let extra = rest.len() % pool.members.len();
             for (nth, member) in pool.members.iter().enumerate().take(rest.len()) {
                 let range = rest.by_ref().take(share + usize::from(nth < extra));
                 targets[*member].extend(range.map(|partition| TopicPartition::new(topic, partition)));

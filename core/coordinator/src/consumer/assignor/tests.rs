@@ -68,7 +68,8 @@ fn range_splits_topics_of_equal_size_in_the_same_way() {
 #[test]
 fn many_large_pools_are_narrowed_and_their_partitions_stay_with_their_owners() {
     // 1,000 members subscribe to all topics by a pattern. Each topic has one more subscriber, and so a pool of its own.
-    let (topics, pattern) = (400, 401);
+    let topics = 400;
+    let pattern = 401;
     let mut problem = AssignorInput { lists: pattern + 1, ..AssignorInput::default() };
     for topic in 0..topics {
         let subscribed = SubscribedTopic { partitions: 7, lists: vec![topic, pattern] };

@@ -21,11 +21,13 @@ impl Pair {
     /// Sends a heartbeat of one member, and checks that the response has no topic that is hidden from it.
     fn beat(&mut self, at: usize) {
         let (user, epoch, owned) = &mut self.members[at];
-        let (principal, pattern) = (Some(Principal::user(user)), Some(".*".into()));
+        let principal = Some(Principal::user(user));
+        let pattern = Some(".*".into());
         let request = full(user, *epoch, &[]);
         let request = ConsumerHeartbeat { principal, pattern, topics: None, owned: Some(owned.clone()), ..request };
         let beat = self.stage.beat(request).unwrap();
-        (*epoch, *owned) = (beat.epoch, partitions(beat.assignment.unwrap()));
+        *epoch = beat.epoch;
+        *owned = partitions(beat.assignment.unwrap());
         for partition in &*owned {
             let name = self.stage.topics.public_name(partition.topic).unwrap();
             assert!(self.stage.topics.may_describe(&Principal::user(user), "", &name), "{user} is told of {name}");
@@ -86,10 +88,12 @@ fn answers_to_patterns(
     stage.topics.denied = vec![("ann", "secret")];
     stage.topics.topics.extend((0..others).map(|at| (format!("t{at}").into(), (u128::from(at) + 100, 1))));
     stage.set_topic("secret", if has_secret { 4 } else { 0 });
-    let (mut epochs, mut told) = ([0, 0], Vec::new());
+    let mut epochs = [0, 0];
+    let mut told = Vec::new();
     for pattern in ["q", "s.*", "q", "se.*", "sx.*"] {
         for at in [0, 1, 0] {
-            let (principal, pattern) = (Some(Principal::user("ann")), (at == 0).then(|| pattern.into()));
+            let principal = Some(Principal::user("ann"));
+            let pattern = (at == 0).then(|| pattern.into());
             let request = full(["one", "two"][at], epochs[at], &[]);
             let beat = stage.beat(ConsumerHeartbeat { principal, pattern, topics: Some(vec![]), ..request }).unwrap();
             epochs[at] = beat.epoch;

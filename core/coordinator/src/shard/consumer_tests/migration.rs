@@ -33,8 +33,11 @@ pub(super) fn join(member: &str, owned: &[i32]) -> JoinGroup {
 }
 
 pub(super) fn sync(member_id: &Arc<str>, generation: i32, assignments: Vec<(Arc<str>, Bytes)>) -> GroupRequest {
-    let (group, member_id) = ("g".into(), member_id.clone());
-    let (instance_id, protocol_type, protocol) = (None, None, None);
+    let group = "g".into();
+    let member_id = member_id.clone();
+    let instance_id = None;
+    let protocol_type = None;
+    let protocol = None;
     GroupRequest::Sync(SyncGroup { group, member_id, instance_id, generation, protocol_type, protocol, assignments })
 }
 

@@ -31,7 +31,8 @@ fn fence(stage: &mut Stage, is_forced: bool) -> Result<(), ErrorCode> {
 #[test]
 fn a_classic_member_is_fenced_by_its_heartbeat_and_returns_after_the_undo() {
     for instance_id in [None, Some(Arc::<str>::from("i"))] {
-        let (mut stage, request) = (Stage::new(|_| {}), JoinGroup { instance_id, ..join("", &[]) });
+        let mut stage = Stage::new(|_| {});
+        let request = JoinGroup { instance_id, ..join("", &[]) };
         let (id, generation, _) = rebalance(&mut stage, request.clone(), everything());
         replace(&mut stage, "other");
         assert_eq!((fence(&mut stage, true), heartbeat(&mut stage, &id, generation)), (Ok(()), ErrorCode::None));
@@ -50,7 +51,8 @@ fn a_classic_member_is_fenced_by_its_heartbeat_and_returns_after_the_undo() {
 #[test]
 fn a_member_of_the_consumer_protocol_is_fenced_once() {
     for instance_id in [None, Some(Arc::<str>::from("i"))] {
-        let (mut stage, request) = (Stage::new(|_| {}), ConsumerHeartbeat { instance_id, ..full("m", 0, &[]) });
+        let mut stage = Stage::new(|_| {});
+        let request = ConsumerHeartbeat { instance_id, ..full("m", 0, &[]) };
         let old = stage.beat(request.clone()).unwrap().epoch;
         replace(&mut stage, "other");
         assert_eq!((fence(&mut stage, true), stage.beat(plain("m", old)).err()), (Ok(()), None));

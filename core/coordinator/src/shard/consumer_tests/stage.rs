@@ -80,8 +80,8 @@ impl Stage {
         let mut config = GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() };
         config.consumer.timing.assignment_interval = Duration::ZERO;
         configure(&mut config);
-        let (shard, now) =
-            (GroupShard::new(config.clone(), 0), Now { instant: Instant::from_micros(1), wall: 1 << 40 });
+        let shard = GroupShard::new(config.clone(), 0);
+        let now = Now { instant: Instant::from_micros(1), wall: 1 << 40 };
         let mut stage =
             Self { shard, config, topics: Topics::default(), now, log: vec![], replies: BTreeMap::new(), tokens: 0 };
         stage.set_topic("a", 4);
@@ -174,7 +174,8 @@ pub(super) fn plain(member: &str, epoch: i32) -> ConsumerHeartbeat {
 /// A heartbeat with all fields, from a subscriber of `a` that owns these partitions of it.
 pub(super) fn full(member: &str, epoch: i32, owned: &[i32]) -> ConsumerHeartbeat {
     let owned: BTreeSet<_> = owned.iter().map(|at| TopicPartition::new(TopicId(Uuid::from_u128(1)), *at)).collect();
-    let (rebalance_timeout, topics) = (Some(Duration::from_secs(30)), Some(vec!["a".into()]));
+    let rebalance_timeout = Some(Duration::from_secs(30));
+    let topics = Some(vec!["a".into()]);
     ConsumerHeartbeat { rebalance_timeout, topics, owned: Some(owned), ..plain(member, epoch) }
 }
 

@@ -221,8 +221,8 @@ fn an_assignment_that_exceeds_the_memory_limit_is_not_made() {
 #[test]
 fn a_doubted_clock_expires_no_offset() {
     let mut stage = Stage::new(|config| {
-        (config.offsets_retention, config.offsets_retention_check_interval) =
-            (Duration::from_secs(1), Duration::from_secs(1));
+        config.offsets_retention = Duration::from_secs(1);
+        config.offsets_retention_check_interval = Duration::from_secs(1);
     });
     stage.beat(full("one", 0, &[])).unwrap();
     stage.commit("one", 2, 0);
@@ -237,8 +237,8 @@ fn a_doubted_clock_expires_no_offset() {
 #[test]
 fn offsets_expire_a_retention_after_the_last_member_has_left_and_then_the_group() {
     let mut stage = Stage::new(|config| {
-        (config.offsets_retention, config.offsets_retention_check_interval) =
-            (Duration::from_secs(20), Duration::from_secs(1));
+        config.offsets_retention = Duration::from_secs(20);
+        config.offsets_retention_check_interval = Duration::from_secs(1);
     });
     stage.beat(full("one", 0, &[])).unwrap();
     stage.commit("one", 2, 0);

@@ -101,7 +101,8 @@ impl Walk {
         match result {
             Ok(_) if loses_response => {}
             Ok(beat) => {
-                (client.epoch, client.is_expired) = (beat.epoch, false);
+                client.epoch = beat.epoch;
+                client.is_expired = false;
                 client.assigned = beat.assignment.map_or_else(|| client.assigned.clone(), partitions);
                 client.consuming.extend(&client.assigned);
             }
@@ -115,17 +116,20 @@ impl Walk {
     fn give_up(&mut self, who: usize) {
         let client = &mut self.clients[who];
         if who < MODERN && client.consuming != client.assigned {
-            (client.consuming, client.sends_all) = (client.assigned.clone(), true);
+            client.consuming = client.assigned.clone();
+            client.sends_all = true;
         }
     }
 
     /// One step of a classic client that gives up all partitions before it joins.
     fn act_classic(&mut self, who: usize) {
-        let (client, stage) = (&mut self.clients[who], &mut self.stage);
+        let client = &mut self.clients[who];
+        let stage = &mut self.stage;
         let error = match client.waiting.map(|token| stage.replies.remove(&token)) {
             Some(None) => return,
             Some(Some(GroupResponse::Join(joined))) if joined.error == ErrorCode::None => {
-                (client.id, client.epoch) = (joined.member_id, joined.generation);
+                client.id = joined.member_id;
+                client.epoch = joined.generation;
                 let share = |(at, member): (usize, &JoinedMember)| {
                     let share = (0..4).skip(at).step_by(joined.members.len()).collect();
                     (member.member_id.clone(), encode_assignment(&vec![("a".into(), share)]))
@@ -149,7 +153,8 @@ impl Walk {
             client.id = "".into();
         }
         if error != ErrorCode::None {
-            (client.consuming, client.is_expired) = (Partitions::new(), false);
+            client.consuming = Partitions::new();
+            client.is_expired = false;
             client.waiting = Some(stage.send(GroupRequest::Join(join(&client.id, &[]))));
         }
     }
@@ -176,7 +181,9 @@ impl Walk {
         let GroupResponse::Describe(groups) = self.stage.ask(GroupRequest::Describe(vec!["g".into()])) else { return };
         for client in self.clients.iter_mut().filter(|client| !client.id.is_empty()) {
             if !groups[0].members.iter().any(|member| member.member_id == client.id) {
-                (client.consuming, client.assigned, client.is_expired) = (Partitions::new(), Partitions::new(), true);
+                client.consuming = Partitions::new();
+                client.assigned = Partitions::new();
+                client.is_expired = true;
             }
         }
     }

@@ -47,7 +47,8 @@ struct Log(Vec<Record>);
 
 impl Log {
     fn step(&mut self, metadata: Metadata, act: impl FnOnce(&mut GroupShard, &mut Outcome)) -> Option<GroupResponse> {
-        let (mut shard, mut out) = (GroupShard::new(GroupConfig::default(), 0), Outcome::default());
+        let mut shard = GroupShard::new(GroupConfig::default(), 0);
+        let mut out = Outcome::default();
         shard.set_catalog(Arc::new(metadata));
         self.0.iter().for_each(|record| shard.replay(&record.key, record.value.as_deref()).unwrap());
         shard.loaded(Now::default(), &mut out);

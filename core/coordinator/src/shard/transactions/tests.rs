@@ -83,7 +83,8 @@ fn replayed<'a>(log: impl IntoIterator<Item = &'a Logged>) -> GroupShard {
 
 impl Stage {
     fn new() -> Self {
-        let (mut shard, now) = (replayed([]), Now { instant: Instant::from_micros(1), wall: 1_000 });
+        let mut shard = replayed([]);
+        let now = Now { instant: Instant::from_micros(1), wall: 1_000 };
         shard.loaded(now, &mut Outcome::default());
         Self { shard, now, log: Vec::new(), queue: VecDeque::new(), replies: Vec::new() }
     }
@@ -110,7 +111,8 @@ impl Stage {
     }
 
     fn end(&mut self, id: ProducerId, outcome: TransactionOutcome) {
-        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 0, decided_at: None };
         self.ask(GroupRequest::WriteMarker(marker, None));
     }
@@ -253,7 +255,9 @@ fn a_commit_is_refused_if_it_names_a_missing_member_or_is_too_large() {
 /// Returns the log as compaction may leave it: without aborted records, and with only the last committed record of each
 /// key. Records of open transactions and markers stay.
 fn compacted(log: &[Logged]) -> Vec<&Logged> {
-    let (mut outcomes, mut keys, mut kept) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let mut outcomes = BTreeMap::new();
+    let mut keys = BTreeSet::new();
+    let mut kept = Vec::new();
     for logged in log.iter().rev() {
         let stays = match logged {
             Logged::Marker(id, outcome) => {
@@ -275,10 +279,11 @@ fn compacted(log: &[Logged]) -> Vec<&Logged> {
 #[test]
 fn a_running_shard_a_replay_and_a_replay_after_compaction_agree() {
     for seed in 0..150 {
-        let (mut random, mut stage) = (Random::new(seed), Stage::new());
+        let mut random = Random::new(seed);
+        let mut stage = Stage::new();
         for value in 0..150 {
-            let (id, partition) =
-                (random.number().cast_signed().rem_euclid(3), i32::try_from(random.below(3)).unwrap());
+            let id = random.number().cast_signed().rem_euclid(3);
+            let partition = i32::try_from(random.below(3)).unwrap();
             match random.below(24) {
                 0..5 => stage.stage(id, commit(&[(partition, value), (1, value + 1_000)])),
                 5..7 => stage.ask(GroupRequest::Commit(commit(&[(partition, value)]))),

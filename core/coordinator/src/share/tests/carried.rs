@@ -16,7 +16,8 @@ const LATER: i64 = (1 << 40) + 60_000;
 
 fn queue() -> Stage {
     Stage::new(|config| {
-        (config.share.is_queue, config.share.has_dead_letters) = (true, true);
+        config.share.is_queue = true;
+        config.share.has_dead_letters = true;
         config.share.backoff = Duration::from_secs(100);
     })
 }
@@ -45,7 +46,8 @@ fn export(stage: &mut Stage, group: &str) -> Option<Deliveries> {
 
 /// Returns the number of written records.
 fn import(stage: &mut Stage, group: &str, state: &Deliveries, is_restore: bool) -> usize {
-    let (offsets, before) = ([(PARTITION, (state.start(), state.encode().into()))].into(), stage.log.len());
+    let offsets = [(PARTITION, (state.start(), state.encode().into()))].into();
+    let before = stage.log.len();
     let import = Import::decode(&Import { epoch: 5, is_share: true, is_restore, offsets }.encode()).unwrap();
     assert!(matches!(stage.ask(GroupRequest::Import(group.into(), import)), GroupResponse::Import(_)));
     stage.log.len() - before
@@ -53,7 +55,8 @@ fn import(stage: &mut Stage, group: &str, state: &Deliveries, is_restore: bool) 
 
 #[test]
 fn finished_jobs_stay_finished_and_only_failed_deliveries_count() {
-    let (mut old, mut new) = (Stage::new(|_| {}), Stage::new(|_| {}));
+    let mut old = Stage::new(|_| {});
+    let mut new = Stage::new(|_| {});
     old.fetch("a", 30, thirty());
     assert_eq!(old.acknowledge("a", &[(0, 0, RELEASE), (1, 28, ACCEPT)]), ErrorCode::None);
     import(&mut new, "g", &export(&mut old, "g").unwrap(), true);
@@ -62,7 +65,8 @@ fn finished_jobs_stay_finished_and_only_failed_deliveries_count() {
 
 #[test]
 fn a_standby_stores_only_changes_and_writes_dead_letters_after_its_promotion() {
-    let (mut stage, mut state) = (queue(), each_kind());
+    let mut stage = queue();
+    let mut state = each_kind();
     stage.shard.set_catalog(Arc::new(MIRROR));
     import(&mut stage, "q", &state, false);
     assert_eq!(import(&mut stage, "q", &state, false), 0);
@@ -80,7 +84,8 @@ fn a_standby_stores_only_changes_and_writes_dead_letters_after_its_promotion() {
 #[test]
 fn a_crash_among_the_pages_loses_no_job() {
     let spans = (0..600).map(|page| job(page * 64, 0, Place::Delayed, Hold::Nothing, LATER)).collect();
-    let (mut stage, state) = (queue(), Deliveries { next: 50_000, first_partitions: 1, spans });
+    let mut stage = queue();
+    let state = Deliveries { next: 50_000, first_partitions: 1, spans };
     import(&mut stage, "q", &state, true);
     stage.log.truncate(300);
     stage.restart();
@@ -92,7 +97,8 @@ fn a_crash_among_the_pages_loses_no_job() {
 
 #[test]
 fn a_client_sets_the_deliveries_only_of_an_empty_group_and_from_its_start_on() {
-    let (mut stage, text) = (queue(), each_kind().encode());
+    let mut stage = queue();
+    let text = each_kind().encode();
     stage.share(ShareRequest::AlterOffsets("q".into(), vec![("t".into(), vec![(0, 2, 1)])]));
     let errors = [("g", text.clone()), ("q", "?".to_owned()), ("q", text)].map(|(group, text)| {
         let request = ShareRequest::Resume(group.into(), vec![("t".into(), vec![(0, text.into())])]);

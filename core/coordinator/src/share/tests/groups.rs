@@ -140,7 +140,8 @@ fn only_an_empty_group_is_reset_or_deleted() {
 fn a_partition_that_a_reset_names_many_times_is_written_once() {
     let mut stage = Stage::new(|_| {});
     assert!(stage.beat("a", -1).is_ok() && stage.beat("b", -1).is_ok());
-    let (written, topics) = (stage.log.len(), vec![("t".into(), vec![(0, 7, 1), (0, -1, 1), (0, 8, 1)]); 2]);
+    let written = stage.log.len();
+    let topics = vec![("t".into(), vec![(0, 7, 1), (0, -1, 1), (0, 8, 1)]); 2];
     let ShareResponse::Offsets(Ok(topics)) = stage.share(ShareRequest::AlterOffsets("g".into(), topics)) else {
         panic!()
     };

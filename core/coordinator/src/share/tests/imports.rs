@@ -216,7 +216,9 @@ fn a_revived_offset_is_noticed() {
 #[test]
 fn an_open_transaction_keeps_its_offset() {
     for (outcome, afterwards) in [(TransactionOutcome::Commit, (0, 1)), (TransactionOutcome::Abort, (1, 0))] {
-        let (mut stage, producer, flow) = (Stage::mirror(), Producer { id: 1, epoch: 0 }, TransactionFlow::V1);
+        let mut stage = Stage::mirror();
+        let producer = Producer { id: 1, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let verified = VerificationToken { leader_epoch: 1, log_end: 0, flow };
         let staged = CommitInTransaction { commit: commit(9), producer, verified, connection: None };
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 0, decided_at: None };

@@ -37,7 +37,8 @@ pub(super) fn a_group_goes_back_to_where_the_logs_differ() {
     ];
     for (old, new, first) in cases {
         let mut stage = after_thirty(old);
-        (stage.epochs, stage.origin.process) = (new.to_vec(), 2);
+        stage.epochs = new.to_vec();
+        stage.origin.process = 2;
         assert_eq!(stage.fetch("a", 100, forty()), [(first, 39, 1)], "{old:?} {new:?}");
     }
 }
@@ -144,7 +145,8 @@ fn a_backlog_holds_for_the_log_of_the_leader_that_asks() {
         ("unknown", 1, &[(1, 0)], [0; 3]),
     ];
     for (group, process, epochs, [start, next, between]) in cases {
-        let (partition, leader_epoch) = (plain().partition, epochs[epochs.len() - 1].0);
+        let partition = plain().partition;
+        let leader_epoch = epochs[epochs.len() - 1].0;
         let bytes =
             BacklogQuery { partition, leader_epoch, process, epochs: epochs.to_vec(), nonces: vec![], unread: [0; 3] }
                 .encode();

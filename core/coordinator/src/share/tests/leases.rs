@@ -68,7 +68,8 @@ fn a_lease_outlasts_leader_and_coordinator_up_to_the_limit_and_then_touches_no_o
 #[test]
 fn a_late_renewal_takes_its_job_out_of_the_back_off_but_not_past_the_limit() {
     let stage = &mut Stage::new(|config| {
-        (config.share.is_queue, config.share.max_lock_duration) = (true, Duration::from_secs(150));
+        config.share.is_queue = true;
+        config.share.max_lock_duration = Duration::from_secs(150);
         config.share.backoff = Duration::from_secs(10);
     });
     fetch(stage, 1, 1);

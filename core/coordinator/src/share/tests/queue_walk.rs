@@ -36,7 +36,8 @@ impl Walk {
 
     fn append(&mut self) {
         let delay = if self.random.below(6) == 0 { self.random.below(20_000) as i64 } else { 0 };
-        let (due, key) = (self.queue.stage.now.wall + delay, self.random.below(5) as u64);
+        let due = self.queue.stage.now.wall + delay;
+        let key = self.random.below(5) as u64;
         self.queue.jobs.push(Job { offset: self.model.len() as Offset, due, key });
         self.model.push((State::Waiting(due), 0));
     }
@@ -71,7 +72,8 @@ impl Walk {
         let end = self.random.below(self.model.len() + 1) / 2;
         // A job keeps the time that it has inherited from a delayed one, so all delays end first.
         self.pass(20_000);
-        let (ends, epochs) = ([(PARTITION, end as Offset)].into(), [(PARTITION, 1)].into());
+        let ends = [(PARTITION, end as Offset)].into();
+        let epochs = [(PARTITION, 1)].into();
         self.queue.command(&ShareCall::Purge { ends, epochs });
         for (state, _) in &mut self.model[..end] {
             if !(self.is_ordered && matches!(state, State::Running(_))) {
@@ -113,7 +115,9 @@ pub(super) fn walk(seed: u64) {
     println!("seed {seed}");
     let is_ordered = seed & 1 == 0;
     let queue = Queue::paced([], |it| {
-        (it.is_ordered, it.delivery_limit, it.max_locks) = (is_ordered, LIMIT as i16, 30);
+        it.is_ordered = is_ordered;
+        it.delivery_limit = LIMIT as i16;
+        it.max_locks = 30;
     });
     let mut walk = Walk { queue, random: Random::new(seed), is_ordered, model: Vec::new() };
     walk.fetch("a");

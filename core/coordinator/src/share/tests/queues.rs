@@ -24,8 +24,8 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(jobs: impl IntoIterator<Item = (u64, i64)>, configure: impl FnOnce(&mut ShareSettings)) -> Self {
         let mut stage = Stage::new(|config| {
-            (config.share.session_timeout, config.share.lock_duration) =
-                (Duration::MAX / 4, Duration::from_secs(3_600));
+            config.share.session_timeout = Duration::MAX / 4;
+            config.share.lock_duration = Duration::from_secs(3_600);
             configure(&mut config.share);
         });
         stage.is_exact = true;
@@ -104,7 +104,8 @@ fn offsets(answer: &PartitionExchanged) -> Vec<Offset> {
 #[test]
 fn the_back_off_doubles_up_to_its_maximum_and_outlasts_the_coordinator() {
     let mut queue = Queue::new([(0, 0)], |it| {
-        (it.backoff, it.max_backoff) = (Duration::from_millis(100), Duration::from_millis(300));
+        it.backoff = Duration::from_millis(100);
+        it.max_backoff = Duration::from_millis(300);
     });
     assert_eq!(queue.fetch("a", 1), [0]);
     for pause in [100, 200, 300, 300] {
@@ -161,7 +162,8 @@ fn a_key_waits_for_a_worker_that_is_out_of_reach() {
         // It calls the next leader with the same numbers of connection and response.
         |stage| {
             stage.epochs.push((2, 2));
-            (stage.origin.process, stage.origin.response) = (2, stage.origin.response - 1);
+            stage.origin.process = 2;
+            stage.origin.response = stage.origin.response - 1;
             stage.call("a", 0, false, plain());
         },
         |stage| {
@@ -256,7 +258,9 @@ fn the_back_off_of_a_removed_job_lasts_no_longer_than_a_lock() {
     ];
     for (kind, remove) in removals.into_iter().enumerate() {
         let mut queue = Queue::new([(1, 0); 2], |it| {
-            (it.is_ordered, it.lock_duration, it.backoff) = (true, Duration::from_secs(30), Duration::from_secs(600));
+            it.is_ordered = true;
+            it.lock_duration = Duration::from_secs(30);
+            it.backoff = Duration::from_secs(600);
         });
         assert_eq!(queue.fetch("a", 9), [0]);
         remove(&mut queue);

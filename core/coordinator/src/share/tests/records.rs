@@ -102,7 +102,8 @@ fn a_wait_ends_with_a_release_its_timeout_or_the_next_wait() {
     stage.acknowledge("a", &[(0, 9, ACCEPT)]);
     assert!(stage.replies.keys().eq(&[first]));
     stage.acknowledge("a", &[(10, 19, RELEASE)]);
-    let (late, outsider) = (stage.wait("b", SharePosition::At(30)), stage.wait("outsider", SharePosition::Blocked));
+    let late = stage.wait("b", SharePosition::At(30));
+    let outsider = stage.wait("outsider", SharePosition::Blocked);
     assert!(stage.replies.keys().eq(&[first, second, late]));
     stage.pass(1_000);
     assert!(stage.replies.contains_key(&outsider));
@@ -129,7 +130,9 @@ fn the_state_of_a_topic_is_dropped_only_when_the_topic_is_deleted() {
 fn damaged_records_and_calls_are_refused_without_a_panic() {
     let mut stage = Stage::new(|_| {});
     stage.fetch("a", 15, thirty());
-    let (member, origin, partitions) = ("a".into(), Some(stage.origin), vec![thirty()]);
+    let member = "a".into();
+    let origin = Some(stage.origin);
+    let partitions = vec![thirty()];
     let call = ShareCall::Exchange { member, origin, max_records: 5, is_exact: true, closes: false, partitions };
     let variants = |bytes: &[u8]| {
         let changed = |(at, byte): (usize, u8)| [&bytes[..at], &[byte], &bytes[at + 1..]].concat();

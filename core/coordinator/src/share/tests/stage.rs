@@ -61,7 +61,10 @@ pub(super) struct Stage {
 
 /// An entry for the partition without acknowledgements and without an offer. The group begins at offset 0.
 pub(super) fn plain() -> PartitionExchange {
-    let (partition, acknowledgements, initial, epochs) = (PARTITION, Vec::new(), Some(0), vec![(1, 0)]);
+    let partition = PARTITION;
+    let acknowledgements = Vec::new();
+    let initial = Some(0);
+    let epochs = vec![(1, 0)];
     PartitionExchange {
         partition,
         leader_epoch: 1,
@@ -89,11 +92,13 @@ impl Stage {
     pub(super) fn new(configure: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut config = GroupConfig::default();
         configure(&mut config);
-        let (shard, now) =
-            (GroupShard::new(config.clone(), 0), Now { instant: Instant::from_micros(1), wall: 1 << 40 });
-        let (metadata, log, replies) = (Metadata(5, 3), Vec::new(), BTreeMap::new());
-        let (epochs, origin) =
-            (vec![(1, 0)], ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false, is_cut: false });
+        let shard = GroupShard::new(config.clone(), 0);
+        let now = Now { instant: Instant::from_micros(1), wall: 1 << 40 };
+        let metadata = Metadata(5, 3);
+        let log = Vec::new();
+        let replies = BTreeMap::new();
+        let epochs = vec![(1, 0)];
+        let origin = ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false, is_cut: false };
         let mut stage = Self {
             shard,
             config,
@@ -183,14 +188,17 @@ impl Stage {
         closes: bool,
         one: PartitionExchange,
     ) -> PartitionExchanged {
-        let (origin, is_exact, epochs) = (Some(self.origin), self.is_exact, self.epochs.clone());
+        let origin = Some(self.origin);
+        let is_exact = self.is_exact;
+        let epochs = self.epochs.clone();
         let partitions = vec![PartitionExchange {
             leader_epoch: epochs[epochs.len() - 1].0,
             epochs,
             nonces: self.nonces.clone(),
             ..one
         }];
-        (self.origin.response, self.origin.is_repeat) = (self.origin.response + 1, false);
+        self.origin.response = self.origin.response + 1;
+        self.origin.is_repeat = false;
         self.exchange(&ShareCall::Exchange { member: member.into(), origin, max_records, is_exact, closes, partitions })
             .remove(0)
     }
@@ -220,7 +228,9 @@ impl Stage {
 
     /// Begins a wait of one second, and returns its token.
     pub(super) fn wait(&mut self, member: &str, seen: SharePosition) -> u64 {
-        let (broker, timeout, seen) = (BrokerId(1), Duration::from_secs(1), BTreeMap::from([(PARTITION, seen)]));
+        let broker = BrokerId(1);
+        let timeout = Duration::from_secs(1);
+        let seen = BTreeMap::from([(PARTITION, seen)]);
         let call = ShareCall::Wait { member: member.into(), broker, timeout, seen };
         self.send(GroupRequest::Share(ShareRequest::Call(
             "g".into(),

@@ -11,7 +11,8 @@ pub(super) fn a_poison_record_takes_no_other_record_along() {
     for (limit, poison) in [2, 3, 5, 10].into_iter().flat_map(|limit| [0, 3, 29].map(|poison| (limit, poison))) {
         for one in [thirty(), offer(0, 30, &singles)] {
             let mut stage = Stage::new(|config| config.share.delivery_limit = limit);
-            let (mut accepted, mut crashes) = (Vec::<Offset>::new(), 0);
+            let mut accepted = Vec::<Offset>::new();
+            let mut crashes = 0;
             while let runs @ [_, ..] = &stage.fetch("a", 500, one.clone())[..] {
                 // The worker dies before it acknowledges anything of the poison's response.
                 if runs.iter().any(|run| (run.0..=run.1).contains(&poison)) {
@@ -38,7 +39,8 @@ fn suspects_come_in_smaller_portions_and_apart_from_other_records() {
     let other = PartitionExchange { partition: TopicPartition::new(TOPIC, 1), ..thirty() };
     let mut fetch_both = |partitions: Vec<PartitionExchange>| {
         stage.origin.response += 1;
-        let (member, origin) = ("a".into(), Some(stage.origin));
+        let member = "a".into();
+        let origin = Some(stage.origin);
         let call = ShareCall::Exchange { member, origin, max_records: 500, is_exact: false, closes: false, partitions };
         stage.exchange(&call).into_iter().map(|result| result.acquired).collect::<Vec<_>>()
     };

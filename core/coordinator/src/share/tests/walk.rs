@@ -58,7 +58,9 @@ impl Walk {
     }
 
     fn append(&mut self) {
-        let (first, size, is_hidden) = (self.end(), 1 + self.random.below(8), self.random.below(4) == 0);
+        let first = self.end();
+        let size = 1 + self.random.below(8);
+        let is_hidden = self.random.below(4) == 0;
         self.model.extend([if is_hidden { State::Finished } else { State::Waiting(0) }].repeat(size));
         self.batches.extend((!is_hidden).then_some(first..=self.end() - 1));
     }
@@ -66,7 +68,8 @@ impl Walk {
     /// Offers the log from `from` on, and returns how many records were acquired.
     fn fetch(&mut self, member: &'static str, from: Offset) -> usize {
         let batches: Vec<_> = self.batches.iter().filter(|batch| *batch.end() >= from).cloned().collect();
-        let (one, max_records) = (offer(from, self.end(), &batches), 1 + self.random.below(12) as i32);
+        let one = offer(from, self.end(), &batches);
+        let max_records = 1 + self.random.below(12) as i32;
         let first_waiting = self.model.iter().position(|state| matches!(state, State::Waiting(_)));
         self.stage.is_exact = self.random.below(3) == 0;
         let acquired = self.stage.fetch(member, max_records, one);
@@ -90,7 +93,8 @@ impl Walk {
         let locked: Vec<usize> = (0..self.model.len()).filter(is_locked).collect();
         let Some(&first) = locked.get(self.random.below(locked.len() + 1)) else { return };
         let last = (first + self.random.below(6)).min(locked[locked.len() - 1]);
-        let (states, releases) = (&mut self.model[first..=last], self.random.below(3) == 0);
+        let states = &mut self.model[first..=last];
+        let releases = self.random.below(3) == 0;
         let is_own = |state: &State| matches!(state, State::Locked(_, owner, _) if *owner == member);
         let is_done = |state: &State| *state == State::Finished || (releases && matches!(state, State::Waiting(_)));
         let is_valid = states.iter().all(|state| is_own(state) || is_done(state));
@@ -162,7 +166,8 @@ impl Walk {
 fn walk(seed: u64) {
     println!("seed {seed}");
     let stage = Stage::new(|config| {
-        (config.share.delivery_limit, config.share.max_locks) = (LIMIT, MAX_LOCKS as i64);
+        config.share.delivery_limit = LIMIT;
+        config.share.max_locks = MAX_LOCKS as i64;
         config.share.session_timeout = Duration::from_secs(1 << 20);
     });
     let mut walk = Walk { stage, random: Random::new(seed), model: vec![], batches: vec![], ms: 0 };

@@ -14,8 +14,10 @@ impl Queue {
     pub(super) fn paced(jobs: impl IntoIterator<Item = (u64, i64)>, change: impl FnOnce(&mut ShareSettings)) -> Self {
         let mut queue = Self::new(jobs, |it| {
             *it = it.for_queue();
-            (it.lock_duration, it.backoff) = (Duration::from_secs(30), Duration::from_secs(1));
-            (it.delivery_limit, it.has_dead_letters) = (10, true);
+            it.lock_duration = Duration::from_secs(30);
+            it.backoff = Duration::from_secs(1);
+            it.delivery_limit = 10;
+            it.has_dead_letters = true;
             change(it);
         });
         queue.stage.is_exact = false;
@@ -239,7 +241,8 @@ fn a_late_acceptance_either_stops_the_dead_letter_or_is_refused() {
         let mut queue = Queue::paced([(0, 0)], |it| it.delivery_limit = 1);
         assert_eq!(queue.fetch("a", 500), [0]);
         queue.pass(30_000);
-        let (mut has_letter, mut is_refused) = (false, false);
+        let mut has_letter = false;
+        let mut is_refused = false;
         for step in 0..3 {
             let call = queue.stage.shard.next_dead_letter_call();
             if step == answered {

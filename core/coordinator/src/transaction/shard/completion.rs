@@ -98,7 +98,9 @@ impl TransactionShard {
             self.note_marker(now, &delivery.id, key, span, delivery.marker.outcome, out);
         }
         if let Err(error) = result {
-            let (id, (topic, partition)) = (&*delivery.id, (&*delivery.partition.0, delivery.partition.1));
+            let id = &*delivery.id;
+            let topic = &*delivery.partition.0;
+            let partition = delivery.partition.1;
             if must_retry(error) {
                 if delivery.has_become_slow() {
                     tracing::warn!(id, topic, partition, %error, "cannot write a transaction marker yet; retrying");

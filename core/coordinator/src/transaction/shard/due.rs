@@ -105,7 +105,8 @@ impl TransactionShard {
         if self.clock_doubt > 0 {
             self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
         }
-        let (timer, certain) = (Timer::State(Arc::clone(id)), now.wall.saturating_sub(self.clock_doubt));
+        let timer = Timer::State(Arc::clone(id));
+        let certain = now.wall.saturating_sub(self.clock_doubt);
         let left = match stored.state {
             TransactionState::Ongoing if stored.read.is_some() => IMPORT_CHECK,
             TransactionState::Ongoing => stored.time_to_timeout(certain),

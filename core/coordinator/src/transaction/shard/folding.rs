@@ -175,7 +175,8 @@ impl TransactionShard {
     /// Returns the state that should replace two entries.
     fn folded(&self, now: Now, lower: &Numbered, upper: &Numbered) -> Option<TransactionMetadata> {
         let id = (self.series.is_enabled && lower.series == upper.series).then(|| upper.name(upper.number))?;
-        let (one, next) = (self.entries.get(&lower.name(lower.number))?, self.entries.get(&id)?);
+        let one = self.entries.get(&lower.name(lower.number))?;
+        let next = self.entries.get(&id)?;
         let folded = one.folded_with(lower.number, next)?;
         // A fold expires with its newest id, so it must stop growing.
         let period = |time: Timestamp| u128::from(time.unsigned_abs()) / self.config.id_expiration.as_millis().max(1);

@@ -58,7 +58,8 @@ impl TransactionShard {
     }
 
     fn import_id(&mut self, now: Now, import: &TransactionImport, one: &ImportedId, out: &mut Out) -> IdImport {
-        let (id, read) = (&one.id, Some(import.read));
+        let id = &one.id;
+        let read = Some(import.read);
         let next = TransactionMetadata { cluster: import.cluster, read, updated: now.wall, ..one.state.stored() };
         self.settle(now, id, out);
         let known = self.entries.get(id);
@@ -87,7 +88,8 @@ impl TransactionShard {
 
     /// Idle ids leave room for the ids that their applications will take next.
     fn has_room_for(&self, id: &str, next: &TransactionMetadata) -> bool {
-        let (owner, pools) = (self.owner(id), &self.config.pools);
+        let owner = self.owner(id);
+        let pools = &self.config.pools;
         let account = pools.ids.account(&owner);
         let is_modest =
             next.state == Ongoing || (account.held() < account.room() && pools.ids.used() < pools.ids.size() / 2);

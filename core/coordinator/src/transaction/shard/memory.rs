@@ -41,7 +41,8 @@ impl TransactionShard {
     pub(super) fn apply(&mut self, id: &Arc<str>, stored: Option<TransactionMetadata>) {
         self.charges.open.remove(id);
         let before = if let Some(stored) = stored {
-            let (owner, pools) = (self.owner(id), &self.config.pools);
+            let owner = self.owner(id);
+            let pools = &self.config.pools;
             let charge = self.charges.ids.entry(Arc::clone(id));
             let charge = charge.or_insert_with(|| pools.ids.account(&owner).charge(0));
             charge.move_to(&owner);
@@ -70,7 +71,8 @@ impl TransactionShard {
         }
         // Until the upgrade is finalized a series cannot shrink, and a refusal would stop a job that ran before it.
         if self.series.is_enabled || job_of(id).is_none() {
-            let (named, pools) = (self.owner(id), &self.config.pools);
+            let named = self.owner(id);
+            let pools = &self.config.pools;
             let owner = if is_charged_to_client([&pools.ids, &pools.open], &named, client) { client } else { &named };
             self.charges.ids.insert(Arc::clone(id), pools.ids.account(owner).take(id_memory(id, next))?);
         }
@@ -84,7 +86,8 @@ impl TransactionShard {
         before: &TransactionMetadata,
         next: &TransactionMetadata,
     ) -> Result<(), Full> {
-        let (owner, pools) = (self.owner(id), &self.config.pools);
+        let owner = self.owner(id);
+        let pools = &self.config.pools;
         check_room(&pools.open.account(&owner), open_memory(next).saturating_sub(open_memory(before)))?;
         let growth = self.histories.growth(next.producer.id, next.partitions.difference(&before.partitions));
         self.check_known(id, growth)
@@ -93,7 +96,8 @@ impl TransactionShard {
     /// Checks that a known id has room for `growth`, and for leaving its fold.
     pub(super) fn check_known(&self, id: &str, growth: usize) -> Result<(), Full> {
         let unfolding = self.fold_of(id).map_or(0, |(_, stored, _)| 2 * id_memory(id, stored));
-        let (growth, pools) = (growth + unfolding, &self.config.pools);
+        let growth = growth + unfolding;
+        let pools = &self.config.pools;
         // Only stored data exceeds the pool. Its producers go on, with as much again for their histories.
         let stored = pools.ids.used().saturating_sub(pools.histories.used());
         let for_histories = if stored > pools.ceiling { stored } else { pools.histories.size() };

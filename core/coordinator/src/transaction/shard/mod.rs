@@ -114,7 +114,8 @@ impl TransactionShard {
                 self.undecided.push_back((self.written, Arc::clone(id)));
             }
         }
-        (stored.updated, stored.read) = (now.wall, None);
+        stored.updated = now.wall;
+        stored.read = None;
         self.push_record(id, Some(&stored), out);
         self.follow_producer(id, stored.producer.id, out);
         // The wall clock may have jumped since an open transaction began, so its monotonic deadline stays.

@@ -27,7 +27,8 @@ fn stand(host: &mut Host, standing: Standing) {
 }
 
 fn request(id: &str, state: TransactionState, read: u64, is_first: bool) -> TransactionRequest {
-    let (timeout_ms, topics) = (TIMEOUT_MS.cast_signed(), vec![("t".into(), vec![0, 1])]);
+    let timeout_ms = TIMEOUT_MS.cast_signed();
+    let topics = vec![("t".into(), vec![0, 1])];
     let state = DescribedTransaction { state, producer: THEIRS, timeout_ms, started: 5, topics };
     let ids = vec![ImportedId { id: id.into(), state, is_carried: true }];
     TransactionRequest::Import(
@@ -136,7 +137,9 @@ fn a_carried_transaction_takes_an_id_that_a_rehearsal_has_left_idle() {
         let ours = if is_open_here { host.begin(V1) } else { host.producer(init(None)) };
         let TransactionRequest::Import(mut import) = request(ID, state, 10, true) else { unreachable!() };
         let one = &mut import.ids[0];
-        (one.is_carried, one.state.producer.id, one.state.started) = (is_carried, ours.id + 1, host.now.wall + 1);
+        one.is_carried = is_carried;
+        one.state.producer.id = ours.id + 1;
+        one.state.started = host.now.wall + 1;
         assert_eq!(host.ask(TransactionRequest::Import(import)), answer(expected));
     }
 }

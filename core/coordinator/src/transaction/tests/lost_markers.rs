@@ -97,7 +97,8 @@ fn a_known_id_gets_its_first_history_although_stored_ids_exceed_the_share() {
 
 #[test]
 fn an_id_that_commits_offsets_is_not_folded() {
-    let (mut host, id) = (Host::with_memory(100_000), "tx-0-0");
+    let mut host = Host::with_memory(100_000);
+    let id = "tx-0-0";
     host.shard.set_folds_ids(true);
     host.shard.set_keeps_histories(true);
     let producer = host.producer(TransactionRequest::Init(init_of("red", id)));
@@ -106,7 +107,8 @@ fn an_id_that_commits_offsets_is_not_folded() {
     assert_eq!(host.ask(add.clone()), Done);
     let commit = EndTransaction { id: id.into(), producer, outcome: Commit, flow: V1, connection: 1 };
     host.ask(TransactionRequest::End(commit));
-    let (send, span) = (host.markers().remove(0), MarkerSpan { first: place(0), marker: place(1) });
+    let send = host.markers().remove(0);
+    let span = MarkerSpan { first: place(0), marker: place(1) };
     host.act(|shard, now, out| shard.on_marker(now, send.token, Ok(Some(span)), out));
     for number in 1..200 {
         assert!(commits(&mut host, &format!("tx-0-{number}"), 1));
@@ -150,7 +152,8 @@ fn a_marker_of_another_log_ends_nothing() {
     let producer = run(&mut host, V1, &[Commit]);
     assert_eq!(host.ask(Add(partitions(producer, &[0], V1, 1))), Done);
     let recreated = LogPlace { topic: TopicId::from_u128(2), ..place(0) };
-    let (wiped, behind_the_loss) = (LogPlace { nonce: 6, ..place(0) }, LogPlace { epoch: 2, ..place(0) });
+    let wiped = LogPlace { nonce: 6, ..place(0) };
+    let behind_the_loss = LogPlace { epoch: 2, ..place(0) };
     for first in [recreated, wiped, behind_the_loss] {
         assert_eq!(find(&mut host, producer, InheritedTransaction { first, leader_epoch: 3 }), Done, "{first:?}");
     }

@@ -59,7 +59,8 @@ fn random_names_stop_no_other_user_after_any_number_of_loads() {
 
 #[test]
 fn loads_do_not_let_a_flood_grow_without_end() {
-    let (mut host, mut numbers) = (Host::with_memory(20_000), 0..1_000);
+    let mut host = Host::with_memory(20_000);
+    let mut numbers = 0..1_000;
     for _ in 0..30 {
         assert!(numbers.any(|number| !takes(&mut host, "red", &format!("tx-{number}"))));
         host.fail_over();

@@ -62,7 +62,8 @@ impl Walk {
     }
 
     fn start_client(&mut self) {
-        let (flow, connection) = ([V1, V2][self.random.below(2)], self.number());
+        let flow = [V1, V2][self.random.below(2)];
+        let connection = self.number();
         let client = Client { flow, producer: None, connection, transaction: 0, step: Step::Init };
         self.clients.push(client);
         self.requests.push(client);
@@ -124,7 +125,8 @@ impl Walk {
                 }
                 assert!(producer.epoch < i16::MAX);
                 assert!(Some(producer) == sent.producer || self.producers.insert(producer), "two have {producer:?}");
-                (client.producer, client.transaction) = (Some(producer), self.number());
+                client.producer = Some(producer);
+                client.transaction = self.number();
                 first(0)
             }
             (response, step) => panic!("{step:?} gets {response:?}"),
@@ -143,7 +145,8 @@ impl Walk {
         let partition = self.partition(number);
         if partition.decided_at < marker.decided_at {
             assert!(partition.newest <= Some(marker.producer), "the partition would refuse {marker:?}");
-            (partition.decided_at, partition.newest) = (marker.decided_at, Some(marker.producer));
+            partition.decided_at = marker.decided_at;
+            partition.newest = Some(marker.producer);
             std::mem::take(&mut partition.open).into_iter().for_each(|open| self.decide(open, marker.outcome));
         }
     }
@@ -158,7 +161,8 @@ impl Walk {
     }
 
     fn step(&mut self) {
-        let (request, marker) = (self.random.below(self.requests.len()), self.random.below(self.markers.len()));
+        let request = self.random.below(self.requests.len());
+        let marker = self.random.below(self.markers.len());
         let client = self.random.below(self.clients.len());
         match self.random.below(200) {
             _ if self.clients.is_empty() => self.start_client(),
@@ -228,7 +232,8 @@ fn walk(seed: u64) -> usize {
         }
     }
     assert!(walk.partitions.iter().all(|partition| partition.open.is_empty()), "a transaction hangs");
-    let (before, counts) = (walk.host.describe(), walk.host.shard.counts());
+    let before = walk.host.describe();
+    let counts = walk.host.shard.counts();
     assert_eq!((counts.open, counts.markers), (0, 0));
     walk.host.fail_over();
     assert_eq!((walk.host.describe(), walk.host.shard.counts().bytes), (before, counts.bytes));

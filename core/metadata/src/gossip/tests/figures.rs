@@ -32,7 +32,8 @@ fn measure(count: i32, changes: usize, faults: u64) {
         network.run(Duration::from_millis(330));
     }
     assert!(network.doubts.iter().all(|(_, is_down)| !is_down), "{:?}", network.doubts);
-    let (mut healed, mut down) = (Vec::new(), Vec::new());
+    let mut healed = Vec::new();
+    let mut down = Vec::new();
     for seed in 1..=faults {
         let mut network = Network::settled(count, seed);
         network.loss = 1;

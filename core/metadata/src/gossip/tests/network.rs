@@ -111,7 +111,8 @@ impl Network {
     pub(super) fn pause(&mut self, id: i32, time: Duration) {
         let until = self.now.after(time);
         let broker = self.brokers.get_mut(&id).expect("it runs");
-        (broker.paused_until, broker.timer) = (until, until);
+        broker.paused_until = until;
+        broker.timer = until;
         self.push(until, id, Due::Timer);
     }
 
@@ -196,7 +197,8 @@ impl Network {
 
     fn handle(&mut self, id: i32, due: Due) {
         let Some(broker) = self.brokers.get_mut(&id) else { return };
-        let (resumed, now) = (broker.paused_until, self.now);
+        let resumed = broker.paused_until;
+        let now = self.now;
         match due {
             due if now < resumed => self.push(resumed, id, due),
             Due::Datagram(payload) => self.step(id, GossipEvent::Datagram(payload)),

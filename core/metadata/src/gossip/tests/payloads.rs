@@ -62,13 +62,15 @@ fn the_longest_fields_and_many_brokers_stay_within_the_bound() {
     let longest = |broker| {
         let mut location = location(1);
         location.address.host = "h".repeat(255);
-        let (process, most) = (Process { broker: BrokerId(broker), start: u64::MAX, incarnation: u64::MAX }, u64::MAX);
+        let process = Process { broker: BrokerId(broker), start: u64::MAX, incarnation: u64::MAX };
+        let most = u64::MAX;
         let digest = Digest { metadata_epoch: most, metadata_hash: [1; 4], stored_bytes: most, bytes_per_second: most };
         Report { process, number: most, digest, location: Some(location) }
     };
     assert_eq!(encode(&longest(i32::MAX)).len(), MAX_REPORT);
     assert_eq!(decode(encode(&longest(i32::MAX)).as_slice()), Ok(longest(i32::MAX)));
-    let (own, mut longest_sent) = (longest(1), 0);
+    let own = longest(1);
+    let mut longest_sent = 0;
     let mut gossip = gossip(own.process, 1..=200);
     step(&mut gossip, GossipEvent::Measured(own.digest, own.location));
     for broker in 2..=200 {
@@ -92,13 +94,16 @@ fn no_payload_causes_a_panic() {
     network.cut([(2, 3)]);
     network.run(seconds(8));
     let real: Vec<Bytes> = network.tapped.into_iter().flatten().filter(|(to, _)| *to == 2).map(|sent| sent.1).collect();
-    let (mut random, mut now, mut malformed) = (Random::new(0), Instant::ZERO, 0);
+    let mut random = Random::new(0);
+    let mut now = Instant::ZERO;
+    let mut malformed = 0;
     for _ in 0..100 {
         let mut gossip = gossip(Process { broker: BrokerId(2), start: 1, incarnation: 1 }, 1..=4);
         for _ in 0..200 {
             let mut bytes = real[random.below(real.len())].to_vec();
             for _ in 0..random.below(4) {
-                let (at, byte) = (random.below(bytes.len()), random.number().to_le_bytes()[0]);
+                let at = random.below(bytes.len());
+                let byte = random.number().to_le_bytes()[0];
                 match random.below(4) {
                     0 => bytes.truncate(at + 1),
                     1 => drop(bytes.splice(at..at, vec![0xff; usize::from(byte % 12)])),

@@ -13,7 +13,8 @@ use crate::topic_ids::TopicIds;
 
 fn every_kind() -> Vec<(&'static str, Message)> {
     let by = Proposer { broker: BrokerId(2), directory: DirectoryId::from_u128(0xd), incarnation: 3 };
-    let (ballot, higher) = (Ballot { n: 0, by }, Ballot { n: 5, by });
+    let ballot = Ballot { n: 0, by };
+    let higher = Ballot { n: 5, by };
     let value: Value = Arc::from(&b"[]"[..]);
     let hash = ChainHash::default();
     let topic = NewTopic { configs: vec![("a".to_owned(), None)], ..NewTopic::with_defaults("t") };
@@ -132,7 +133,9 @@ fn the_format_is_that_of_earlier_releases() {
 #[test]
 fn the_messages_of_a_survey_have_the_documented_bytes() {
     let hash = ChainHash::from_bytes([7; 32]);
-    let (is_split, has_majority, has_same_history) = (true, false, true);
+    let is_split = true;
+    let has_majority = false;
+    let has_same_history = true;
     let standing = Standing { applied: 6, hash, topics: 2, accepted: None, is_split, has_majority, has_same_history };
     let [id, applied, topics] = [9, 6, 2].map(u64::to_be_bytes);
     let question = (Message::Survey { id: 9, applied: 6, hash }, [&[1, 48][..], &id, &applied, &[7; 32]].concat());

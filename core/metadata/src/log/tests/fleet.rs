@@ -145,7 +145,8 @@ impl Fleet {
         let now = self.now();
         while let Some((id, event)) = self.events.pop_front() {
             let Some(log) = self.logs.get_mut(&id) else { continue };
-            let (from, mut effects) = (log.me, Vec::new());
+            let from = log.me;
+            let mut effects = Vec::new();
             log.step(now, event, &mut effects);
             for effect in effects {
                 match effect {

@@ -167,7 +167,8 @@ fn producer_ids_do_not_repeat_after_lost_entries() {
 fn a_broker_that_has_heard_of_a_later_generation_votes_no_more() {
     notices(Mutation::VoteInGivenUpHistory, || {
         let mut fleet = Fleet::grown(3);
-        let (forced, lost) = (fleet.logs[&1].me, fleet.logs[&3].me);
+        let forced = fleet.logs[&1].me;
+        let lost = fleet.logs[&3].me;
         let log = fleet.logs.get_mut(&2).unwrap();
         let status = Message::Status { applied: GENERATION_EPOCHS, hash: log.image().hash() };
         let prepare = Message::Prepare { slot: log.image().epoch() + 1, ballot: Ballot { n: 9, by: lost } };

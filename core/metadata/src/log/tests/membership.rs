@@ -212,7 +212,8 @@ fn a_directory_gets_one_id_and_no_id_is_given_twice() {
 #[test]
 fn a_directory_that_registers_with_a_forgotten_id_gives_its_second_id_back() {
     let mut fleet = Fleet::grown(2);
-    let (directory, peer) = (broker(3).directory, broker(3).peer.unwrap());
+    let directory = broker(3).directory;
+    let peer = broker(3).peer.unwrap();
     let admit = || Command::Membership(MembershipCommand::Admit(Applicant { directory, id: None, peer: peer.clone() }));
     assert_eq!(fleet.ask(1, admit()), admitted(3));
     assert_eq!(fleet.ask(1, forget(3)), DONE);

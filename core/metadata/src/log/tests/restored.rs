@@ -60,7 +60,8 @@ fn without_an_intact_majority_every_broker_is_heard() {
 /// copies except `intact`. Returns which brokers count as moved.
 fn moved(rerun: &[i32], intact: &[i32]) -> Vec<i32> {
     let mut fleet = Fleet::grown(3);
-    let (image, copies) = (fleet.image(1).clone(), fleet.journals.clone());
+    let image = fleet.image(1).clone();
+    let copies = fleet.journals.clone();
     (1..=3).for_each(|id| fleet.stop(id));
     start(&mut fleet, rerun);
     fleet.pass(12);
@@ -117,7 +118,8 @@ fn a_restored_broker_with_entries_of_its_own_stops_alone_until_it_gets_the_journ
 
 /// Starts broker 1 on an empty journal, as a founder.
 fn founder(incarnation: u64, prepare: impl FnOnce(&mut Log)) -> Log {
-    let (broker, members) = (Broker { incarnation, ..broker(1) }, Members::alone(BrokerId(1)));
+    let broker = Broker { incarnation, ..broker(1) };
+    let members = Members::alone(BrokerId(1));
     let options = LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };
     let mut log = Log::new(options, Replay::new(LocalState::default()).restore().unwrap());
     prepare(&mut log);

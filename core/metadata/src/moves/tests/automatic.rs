@@ -67,7 +67,9 @@ fn an_operators_rebalance_fills_disks_by_their_sizes_if_all_are_known() {
 fn random_clusters_level_once_and_then_rest_under_a_wavering_load() {
     for seed in 0..300 {
         let mut random = Random::new(seed);
-        let (brokers, rack_count, replicas) = (3 + random.below(6), random.below(5), 1 + random.below(3));
+        let brokers = 3 + random.below(6);
+        let rack_count = random.below(5);
+        let replicas = 1 + random.below(3);
         let rack = |at: usize| at.checked_rem(rack_count).map_or(0, |rack| rack + 1);
         let racks: Vec<usize> = (0..brokers).map(rack).collect();
         let mut sizes: Vec<u64> = (0..15 * brokers).map(|_| (50 + random.number() % 100) * MIB).collect();
@@ -93,7 +95,8 @@ fn random_clusters_level_once_and_then_rest_under_a_wavering_load() {
 
 #[test]
 fn nothing_begins_that_could_not_help_or_not_end() {
-    let (usual, even) = (Load { bytes: 100 * MIB, rate: 0 }, disks(&[1; 3]));
+    let usual = Load { bytes: 100 * MIB, rate: 0 };
+    let even = disks(&[1; 3]);
     let mut everywhere = Model::new(&[0; 3], 3, vec![usual; 12]);
     assert!(!everywhere.level(&disks(&[1, 2, 8])), "each broker must hold each partition");
     let mut huge = Model::new(&[0; 3], 1, vec![Load { bytes: 1 << 40, rate: 0 }, usual, usual]);

@@ -32,8 +32,10 @@ pub(super) fn follow(
     topics: &[MirrorTopic],
     refused: &mut RefusedItems,
 ) -> Vec<Change> {
-    let (mut draft, mut changes) = (Draft::of_copies(image), Vec::new());
-    let (mut names, mut source_ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut draft = Draft::of_copies(image);
+    let mut changes = Vec::new();
+    let mut names = BTreeSet::new();
+    let mut source_ids = BTreeSet::new();
     for source in topics {
         let is_first = names.insert(&source.name) && source.source_id.is_none_or(|id| source_ids.insert(id));
         let outcome = match image.topic(&source.name) {
@@ -148,7 +150,8 @@ pub(super) fn recopy(
         let text = "A recopy deletes the topic first, but delete.topic.enable is false.";
         return Err(ItemError::new(ErrorCode::TopicDeletionDisabled, text));
     }
-    let (mut without, deletion) = (image.clone(), replaces.map(|id| Change::DeleteTopic { id }));
+    let mut without = image.clone();
+    let deletion = replaces.map(|id| Change::DeleteTopic { id });
     if let Some(deletion) = &deletion {
         apply_change(&mut without, deletion).or_else(|error| invalid(error.to_string()))?;
     }

@@ -18,7 +18,9 @@ const MAX_EXAMINED: usize = 10 * MAX_ACLS;
 
 pub(super) fn create(image: &Image, acls: Vec<Acl>) -> Plan {
     let security = image.security();
-    let (known, mut added, mut claimed) = (security.acls(), BTreeSet::new(), BTreeSet::new());
+    let known = security.acls();
+    let mut added = BTreeSet::new();
+    let mut claimed = BTreeSet::new();
     let mut text_bytes = known.text_bytes();
     let mut add = |acl: Acl| {
         check(&acl)?;
@@ -61,7 +63,8 @@ fn check(acl: &Acl) -> Outcome<()> {
 /// select is reported for each of them.
 pub(super) fn delete(known: &Acls, filters: Vec<AclFilter>) -> Plan {
     let mut removed: BTreeSet<Acl> = BTreeSet::new();
-    let (mut examined, mut reported) = (0, 0);
+    let mut examined = 0;
+    let mut reported = 0;
     let mut remove = |filter: AclFilter| {
         let filter = AclFilter { host: filter.host.as_deref().map(|host| canonical_host(host).into_owned()), ..filter };
         let mut selected = Vec::new();

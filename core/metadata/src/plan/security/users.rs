@@ -26,7 +26,8 @@ pub(super) fn delete_unlisted(image: &Image, name: &str) -> Plan {
 
 pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -> Plan {
     let twice = duplicates(users.iter().map(|user| &user.name));
-    let (mut set, mut removed) = (Vec::new(), Vec::new());
+    let mut set = Vec::new();
+    let mut removed = Vec::new();
     let mut count = security.credential_count();
     let mut alter_one = |user: &UserChange| {
         let UserChange { name, credentials } = user;
@@ -38,7 +39,8 @@ pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -
         let before = set.len() + removed.len();
         removed.extend(user.outdates(security).map(|other| (name.clone(), other)));
         for (mechanism, credential) in credentials {
-            let (name, mechanism) = (name.clone(), *mechanism);
+            let name = name.clone();
+            let mechanism = *mechanism;
             match credential {
                 // Setting an equal credential changes nothing, so it ends no session of this user.
                 Some(credential) if security.credential(&name, mechanism) == Some(credential) => {}

@@ -54,7 +54,8 @@ impl Cluster {
     fn adopt(&mut self, command: Adopt) -> Result<bool, String> {
         let epoch = self.image.epoch();
         let result = self.run(Command::Adoption(command));
-        let (now, again) = (&self.image, reloaded(&self.image, self.image.local().clone()));
+        let now = &self.image;
+        let again = reloaded(&self.image, self.image.local().clone());
         assert!(now.topics().eq(again.topics()) && now.security == again.security);
         assert_eq!((&now.adoption, &now.by_source_id), (&again.adoption, &again.by_source_id));
         assert_eq!(now.promoted_level_at(), again.promoted_level_at());
@@ -206,7 +207,9 @@ fn brokers_of_level_2_get_no_entry_that_they_cannot_read() {
 #[test]
 fn a_promotion_is_final() {
     let mut cluster = linked(&[]);
-    let (id, public, own) = (cluster.named("m").id, cluster.named("m").public_id(), cluster.named("t").id);
+    let id = cluster.named("m").id;
+    let public = cluster.named("m").public_id();
+    let own = cluster.named("t").id;
     let stop = |partition, at| Adopt::Stop(vec![(TopicPartition::new(id, partition), Stop::Differs(at))]);
     assert_eq!([stop(0, 4), stop(0, 5), stop(2, 4)].map(|stop| cluster.adopt(stop).unwrap()), [true, false, false]);
     assert_eq!([101, 100].map(|at| cluster.adopt(Adopt::Level(vec![(id, at)])).unwrap()), [true, false]);
@@ -227,7 +230,8 @@ fn a_recopy_replaces_the_named_topic_once() {
     let mut cluster = linked(&[("remote.store.url", "s3://bucket")]);
     for (name, generation) in [("t", 1), ("m", 2)] {
         set(&mut cluster, name, "remote.storage.enable=true").unwrap();
-        let (old, epoch) = (cluster.named(name).clone(), cluster.image.epoch());
+        let old = cluster.named(name).clone();
+        let epoch = cluster.image.epoch();
         let topic = MirrorTopic { source_id: Some(old.public_id()), ..source(name, 1, "") };
         let recopy = Adopt::Recopy { reading: cluster.reading(), replaces: Some(old.id), topic };
         cluster.adopt(recopy.clone()).unwrap();
@@ -265,8 +269,8 @@ fn the_link_removes_only_its_own_acls() {
 #[test]
 fn an_operators_edit_takes_a_quota_from_the_link() {
     let mut cluster = linked(&[]);
-    let (entity, key) =
-        (QuotaEntity { user: Some(EntityName::Default), ..Default::default() }, QuotaKey::ProducerByteRate);
+    let entity = QuotaEntity { user: Some(EntityName::Default), ..Default::default() };
+    let key = QuotaKey::ProducerByteRate;
     let copy = |cluster: &mut Cluster, rate: Option<f64>| {
         let quota = Quota { entity: entity.clone(), rates: rate.map(|rate| (key, Rate(rate))).into_iter().collect() };
         cluster.adopt(Adopt::Quotas(cluster.reading(), vec![quota]))

@@ -47,7 +47,8 @@ fn a_subscription_exists_while_it_has_a_key() {
 #[test]
 fn invalid_values_are_refused_with_the_codes_of_kafka() {
     let mut cluster = Cluster::new(1, &[]);
-    let (request, config) = (ErrorCode::InvalidRequest, ErrorCode::InvalidConfig);
+    let request = ErrorCode::InvalidRequest;
+    let config = ErrorCode::InvalidConfig;
     let long = "x".repeat(5_000);
     let cases = [
         ("nonsense", "1", request),

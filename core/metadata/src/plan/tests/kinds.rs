@@ -106,7 +106,8 @@ fn every_cell_works_or_is_refused_with_its_reason() {
                 takes_dead_letters,
             ])
         };
-        let (before, outcome) = (guarantees(&cluster).unwrap(), ask(&mut cluster, name, row[0]));
+        let before = guarantees(&cluster).unwrap();
+        let outcome = ask(&mut cluster, name, row[0]);
         let is_kept = guarantees(&cluster).is_none_or(|after| before.iter().zip(after).all(|(had, has)| has || !had));
         let is_right = match (row[column], &outcome) {
             ("yes", Ok(())) => is_kept,
@@ -136,8 +137,8 @@ fn a_store_keeps_the_compaction_that_it_has_inherited() {
     assert!(restarted.topic("t").unwrap().settings.compact);
 
     // An earlier release has left the policy to the brokers.
-    let (id, overrides) =
-        (restarted.topic("t").unwrap().id, [("conditional.append.enable".into(), "true".into())].into());
+    let id = restarted.topic("t").unwrap().id;
+    let overrides = [("conditional.append.enable".into(), "true".into())].into();
     apply(&mut cluster.image, &crate::Entry::new(vec![crate::Change::SetTopicConfig { id, overrides }])).unwrap();
     assert!(set(&mut cluster, "", "log.cleanup.policy=delete").unwrap_err().contains("is a store"));
 }
@@ -160,7 +161,8 @@ fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_dead_letters() {
 
 #[test]
 fn one_owner_cannot_take_all_places_for_the_configuration_of_groups() {
-    let (cluster, mut places) = (at_level(FEATURE_LEVEL, &[]), None);
+    let cluster = at_level(FEATURE_LEVEL, &[]);
+    let mut places = None;
     let operation = crate::ConfigOperation::Replace(vec![("share.ordering".to_owned(), Some("key".to_owned()))]);
     let mut fits = |name: &str| crate::plan::group_config::plan(&cluster.image, name, &operation, &mut places).is_ok();
     assert_eq!((0..10_000).find(|number| !fits(&format!("red-{number}"))), Some(8_333));

@@ -104,7 +104,8 @@ fn an_undo_keeps_the_limits_when_it_begins_and_when_it_ends() {
     let rules = "*: total.partitions=..4, retention.ms=..7d";
     let mut cluster = at_level(4, &[("remote.store.url", "s3://bucket"), ("topic.rules", rules)]);
     let begins = |topic: NewTopic| {
-        let (name, replaces) = (topic.name.clone(), cluster.image.topic(&topic.name).map(|old| old.id));
+        let name = topic.name.clone();
+        let replaces = cluster.image.topic(&topic.name).map(|old| old.id);
         let source = CopySource { point: String::new(), folder: String::new(), copy_of: None, ancestors: Vec::new() };
         let undo = Some(Undo { topic, replaces, is_numbered: false, failure: None });
         let copy = Box::new(TopicCopy { source, folder: String::new(), generation: 1, undo });

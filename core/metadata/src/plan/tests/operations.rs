@@ -69,8 +69,9 @@ impl Cluster {
         let image = self.image.clone();
         for (partition, _, known) in moving(&image) {
             let voters = known.target_hosts().map(|id| (id, image.broker(id).unwrap().directory)).collect();
-            let (topic, partition, epoch) =
-                (partition.topic, partition.partition, known.reassignment.as_ref().unwrap().epoch);
+            let topic = partition.topic;
+            let partition = partition.partition;
+            let epoch = known.reassignment.as_ref().unwrap().epoch;
             self.run(Command::FinishReassignment(FinishReassignment { topic, partition, epoch, voters }));
         }
     }
@@ -191,7 +192,8 @@ fn a_late_move_does_not_undo_a_reassignment() {
 fn an_invalid_target_is_skipped() {
     let mut cluster = cluster(4, 1, 3);
     let operation = cluster.begin(decommission(2, false)).unwrap();
-    let (step, epoch) = (cluster.planned(operation, UnreachableBrokers::default()).remove(0), cluster.image.epoch());
+    let step = cluster.planned(operation, UnreachableBrokers::default()).remove(0);
+    let epoch = cluster.image.epoch();
     for to in [&[][..], &[1, 3], &[1, 3, 3], &[1, 3, 9], &[1, 2, 4]] {
         cluster
             .operate(MembershipCommand::Move {

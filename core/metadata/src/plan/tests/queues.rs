@@ -106,7 +106,8 @@ fn jobs_are_compacted_only_by_force_and_a_compacted_topic_stays_so() {
 #[test]
 fn names_hold_any_character_and_outlast_tools_that_do_not_know_them() {
     assert!(set(&mut at_level(3, &[]), "t", "queue.names=g").unwrap_err().contains("finalized"));
-    let (mut cluster, id) = (at_level(FEATURE_LEVEL, &[]), " a,%41\u{e4}\u{2003}");
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    let id = " a,%41\u{e4}\u{2003}";
     configure(&mut cluster, "t", &format!("queue.names={}", escape_queue_name(id)));
     configure(&mut cluster, "t", "");
     let topic = cluster.image.topic("t").unwrap();

@@ -26,7 +26,8 @@ fn create(cluster: &mut Cluster, values: &Values) -> ConfigResource {
 
 /// The described keys, and the source of those that are set on the resource.
 fn described(image: &Image, resource: &ConfigResource) -> (Vec<DescribedKey>, Source) {
-    let (layers, none) = (image.layers(), Values::new());
+    let layers = image.layers();
+    let none = Values::new();
     match resource {
         ConfigResource::Topic(name) => {
             (config::describe_topic(&image.topic(name).unwrap().overrides, &layers), Source::Topic)
@@ -84,7 +85,8 @@ fn each_key_of_each_resource_reads_back() {
         let before = described(&cluster.image, &resource);
         for key in keys.into_iter().filter(|key| key.name != config::DEAD_LETTER_USER.name) {
             let example = if key.name == config::WITNESS_PLACEMENT.name { "any" } else { "1048576" };
-            let (name, value) = (key.name, key.default_text().unwrap_or_else(|| example.to_owned()));
+            let name = key.name;
+            let value = key.default_text().unwrap_or_else(|| example.to_owned());
             let step = |kind| ConfigOperation::Incremental(vec![(name.to_owned(), kind, Some(value.clone()))]);
             let wanted = Values::from([(name.to_owned(), value.clone())]);
             replace(&mut cluster, &resource, &wanted);
@@ -138,7 +140,8 @@ fn a_store_stays_tiered_when_a_tool_removes_the_key() {
 
 #[test]
 fn a_copy_shows_the_keys_of_its_source_and_keeps_the_retention() {
-    let (mut cluster, file) = (at_level(FEATURE_LEVEL, &[]), pairs("compression.type=producer"));
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    let file = pairs("compression.type=producer");
     let copier = SettingsCopier::new(&cluster.image);
     let mut carried = copier.carry("n", 1, &pairs("compression.type=producer retention.ms=-1 cleanup.policy=delete"));
     copier.keep_sources(&mut carried, &file.keys().cloned().collect());
@@ -221,7 +224,8 @@ fn the_lists_of_queues_are_derived_until_a_client_sets_them() {
 #[test]
 fn derived_values_end_with_their_queue_and_lift_no_guard() {
     let mut cluster = at_level(FEATURE_LEVEL, &[]);
-    let (jobs, group) = (ConfigResource::Topic("t".into()), ConfigResource::Group("g".into()));
+    let jobs = ConfigResource::Topic("t".into());
+    let group = ConfigResource::Group("g".into());
     replace(&mut cluster, &group, &pairs("share.ordering=key"));
     alter(&mut cluster, &group, derive("share.topics", ConfigOperationKind::Append));
     let end = ConfigOperation::Incremental(vec![("share.ordering".to_owned(), ConfigOperationKind::Delete, None)]);

@@ -14,7 +14,8 @@ fn ensure() -> Command {
 
 /// Tries each change that a client can ask for, and returns whether it has changed the metadata.
 fn changes(cluster: &mut Cluster) -> [bool; 3] {
-    let (name, validate_only) = (SCHEMAS.to_owned(), false);
+    let name = SCHEMAS.to_owned();
+    let validate_only = false;
     let operation = ConfigOperation::Replace(vec![("retention.ms".to_owned(), Some("1".to_owned()))]);
     let resources = vec![ResourceChange { resource: ConfigResource::Topic(name.clone()), operation }];
     let topics = vec![NewPartitions { name: name.clone(), count: 2, assignments: None }];

@@ -140,7 +140,8 @@ fn a_folder_that_is_given_up_is_purged_and_never_used_again() {
     assert!(second.folder > first.folder && second.path != first.path);
     delete(&mut cluster, "t");
     for path in [&first.path, &second.path] {
-        let (emptied, purged) = (StoreReport::Emptied(path.clone(), 5), StoreReport::Purged(path.clone()));
+        let emptied = StoreReport::Emptied(path.clone(), 5);
+        let purged = StoreReport::Purged(path.clone());
         for (report, stays) in [(&purged, true), (&emptied, true), (&purged, false), (&emptied, false)] {
             cluster.run(Command::ReportStore(report.clone()));
             assert_eq!(cluster.image.tiering().purges.contains_key(path), stays);

@@ -86,7 +86,8 @@ pub(super) fn decisions_agree_with_a_scan_of_all_acls() {
         let mut random = Random::new(seed);
         let is_open = seed % 2 == 0;
         let authorizer = authorizer(&[("allow.everyone.if.no.acl.found", &is_open.to_string())]);
-        let (mut security, mut acls) = (Security::default(), BTreeSet::new());
+        let mut security = Security::default();
+        let mut acls = BTreeSet::new();
         for _ in 0..120 {
             let acl = random_acl(&mut random);
             match acls.iter().nth(random.below(150)).cloned() {
@@ -99,7 +100,8 @@ pub(super) fn decisions_agree_with_a_scan_of_all_acls() {
                     security.apply(&SecurityChange::AddAcls(vec![acl]));
                 }
             }
-            let (wanted, kind) = (pick(&mut random, &OPERATIONS[..7]), pick(&mut random, &TYPES));
+            let wanted = pick(&mut random, &OPERATIONS[..7]);
+            let kind = pick(&mut random, &TYPES);
             let mut any = false;
             for name in &names {
                 let expected = model(&acls, is_open, wanted, kind, name);
@@ -122,7 +124,8 @@ fn no_acl_binds_a_super_user_a_broker_or_a_broker_without_authorizer() {
     let mut security = Security::default();
     security.apply(&SecurityChange::AddAcls(vec![acl(Permission::Deny, "User:*", Operation::All, "*")]));
     let may = |authorizer: &Authorizer, principal: Principal| {
-        let (operation, kind) = (Operation::Write, ResourceType::Topic);
+        let operation = Operation::Write;
+        let kind = ResourceType::Topic;
         let allowed = authorizer.allows(&security, &principal, "10.0.0.1", operation, kind, "t");
         assert_eq!(authorizer.allows_any(&security, &principal, "10.0.0.1", operation, kind), allowed);
         allowed

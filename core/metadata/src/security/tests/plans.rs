@@ -112,7 +112,8 @@ pub(super) fn every_spelling_of_an_address_is_the_same_host() {
             let mut image = finalized();
             run(&mut image, SecurityCommand::CreateAcls(vec![Acl { host: stored.to_owned(), ..read("t") }]));
             run(&mut image, quotas(vec![quota(["-", "-", stored], QuotaKey::ConnectionCreationRate, Some(5.0))]));
-            let (security, user) = (image.security(), Principal::user("a"));
+            let security = image.security();
+            let user = Principal::user("a");
             let may = |host| authorizer.allows(security, &user, host, Operation::Read, ResourceType::Topic, "t");
             let found = |host| (may(host), security.ip_quota(host));
             assert_eq!(spellings[own].map(found), [(true, Some(5.0)); 3], "{stored}");
@@ -207,7 +208,9 @@ fn a_deletion_is_bounded_and_a_large_snapshot_has_small_parts() {
 fn the_totals_of_a_cluster_are_bounded() {
     /// Runs commands of 1,000 new items until an item is refused, and returns the number of accepted items.
     fn fill<T>(item: impl Fn(String) -> T, command: fn(Vec<T>) -> SecurityCommand) -> usize {
-        let (mut image, mut ids, mut count) = (finalized(), TopicIds::new(1), 0);
+        let mut image = finalized();
+        let mut ids = TopicIds::new(1);
+        let mut count = 0;
         loop {
             let items = (count..count + 1_000).map(|number| item(format!("{number:06}"))).collect();
             let planned = plan(&image, &mut ids, Command::Security(command(items)));
@@ -256,7 +259,8 @@ fn a_request_neither_stores_nor_repeats_a_secret() {
 
 #[test]
 fn an_address_keeps_its_spelling_only_after_the_finalization() {
-    let (mut image, java) = (image(1, &[]), "0:0:0:0:0:0:0:1");
+    let mut image = image(1, &[]);
+    let java = "0:0:0:0:0:0:0:1";
     let from = |name, host: &str| Acl { host: host.to_owned(), ..read(name) };
     for (level, stored) in [(3, "::1"), (FEATURE_LEVEL, java)] {
         apply(&mut image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))])).unwrap();

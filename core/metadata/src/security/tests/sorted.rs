@@ -10,7 +10,8 @@ use crate::security::sorted::Sorted;
 #[test]
 fn the_list_behaves_like_a_set_while_it_grows_and_shrinks() {
     let mut random = Random::new(21);
-    let (mut list, mut model) = (Sorted::default(), BTreeSet::new());
+    let mut list = Sorted::default();
+    let mut model = BTreeSet::new();
     let mut kept = Vec::new();
     for step in 0..30_000 {
         let number = random.below(3_000);

@@ -59,7 +59,9 @@ impl<'a> Owed<'a> {
         let common = if stable < cut { cut } else { from };
         let mut owed = Self { cut, from, common, below_cut: 0, transactions, replaced: BTreeSet::new() };
         let mut reader = Reader::new(ours, partition, from..cut.min(stable), End::Stable);
-        let (mut keys, mut count, mut is_unsure) = (BTreeMap::<u64, Vec<Offset>>::new(), 0, false);
+        let mut keys = BTreeMap::<u64, Vec<Offset>>::new();
+        let mut count = 0;
+        let mut is_unsure = false;
         while let Some(batch) = reader.peek().await? {
             reader.records(&batch, |offset, record| {
                 let key = hash(record).filter(|_| partition.topic.settings.compact);
@@ -106,9 +108,12 @@ pub(super) async fn settle<'a>(
     if owed.iter().all(Vec::is_empty) {
         return Ok(owed);
     }
-    let (job, here, mut deadline) = (ours.job, outcomes(ours, partitions).await?, None);
+    let job = ours.job;
+    let here = outcomes(ours, partitions).await?;
+    let mut deadline = None;
     loop {
-        let (stable, there) = (theirs.ends(partitions, End::Stable).await?, outcomes(theirs, partitions).await?);
+        let stable = theirs.ends(partitions, End::Stable).await?;
+        let there = outcomes(theirs, partitions).await?;
         let mut open = BTreeSet::new();
         for (at, all) in owed.iter_mut().enumerate() {
             let both = |one: &Carried| (here[at].get(&one.producer).copied(), there[at].get(&one.producer).copied());
@@ -140,7 +145,8 @@ async fn outcomes(side: &Side<'_>, partitions: &[Partition<'_>]) -> Result<Vec<O
     for (&partition, end) in partitions.iter().zip(side.ends(partitions, End::High).await?) {
         let mut open: BTreeSet<ProducerId> = partition.carried().map(|one| one.producer).collect();
         let from = partition.carried().fold(end, |least, one| least.min(one.offsets.end));
-        let (mut reader, mut found) = (Reader::new(side, partition, from..end, End::High), Outcomes::new());
+        let mut reader = Reader::new(side, partition, from..end, End::High);
+        let mut found = Outcomes::new();
         while !open.is_empty()
             && let Some(batch) = reader.peek().await?
         {

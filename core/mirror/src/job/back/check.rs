@@ -31,9 +31,11 @@ pub(super) async fn clients(
     partitions: &[Partition<'_>],
     checks: &mut CheckResults<'_>,
 ) -> Result<Vec<Offset>> {
-    let (topics, before) = (names(partitions), ours.ends(partitions, End::High).await?);
+    let topics = names(partitions);
+    let before = ours.ends(partitions, End::High).await?;
     ours.job.here.sleep(ours.job.timing.retry_budget / 2).await;
-    let (stable, ends) = (ours.ends(partitions, End::Stable).await?, ours.ends(partitions, End::High).await?);
+    let stable = ours.ends(partitions, End::Stable).await?;
+    let ends = ours.ends(partitions, End::High).await?;
     for (at, partition) in partitions.iter().enumerate() {
         if before[at] != ends[at] {
             checks.add(Condition::Written, [format!("{partition} is still written here")]);
@@ -122,13 +124,17 @@ pub(super) async fn progress(
     if end < note.source_end {
         return Err(Error::refused(format!("{partition}: the source has lost records: it {ends}")));
     }
-    let (mut upto, mut sending, mut own) = (note.upto, note.sending, String::new());
-    let (mut reader, mut is_stray) = (Reader::new(theirs, partition, note.source_end..end, End::High), false);
+    let mut upto = note.upto;
+    let mut sending = note.sending;
+    let mut own = String::new();
+    let mut reader = Reader::new(theirs, partition, note.source_end..end, End::High);
+    let mut is_stray = false;
     while let Some(batch) = reader.peek().await?.filter(|_| !is_stray || sending.is_some()) {
         match sending.take_if(|_| Some(batch.header.producer_id) == note.producer) {
             Some((sent, _)) => {
                 let offsets = span(&(batch.header.base_offset..batch.header.last_offset() + 1));
-                (upto, own) = (sent, format!(" (leave out {offsets}, which this cluster has returned)"));
+                upto = sent;
+                own = format!(" (leave out {offsets}, which this cluster has returned)");
             }
             None => is_stray |= !is_sources_own(partition.topic, &batch.header, &batch.bytes),
         }

@@ -112,10 +112,13 @@ async fn translation(
     let topic = image.topic(&partition.topic.name);
     let note = topic.and_then(|topic| noted(Partition { topic, number: partition.number }));
     let note = note.ok_or_else(|| Error::refused(format!("{partition} was deleted")))?;
-    let (mut steps, mut expected, mut next) = (vec![(cut, cut)], cut, cut);
+    let mut steps = vec![(cut, cut)];
+    let mut expected = cut;
+    let mut next = cut;
     let visited = Reader::new(ours, partition, cut..note.upto, End::Stable).visit(|offset, _| {
         steps.extend((offset != expected).then_some((offset, next)));
-        (expected, next) = (offset + 1, next + 1);
+        expected = offset + 1;
+        next = next + 1;
     });
     visited.await?;
     let inserted = note.source_end - next;
@@ -129,7 +132,8 @@ async fn translation(
 
 /// Counts the offsets at the beginning of `offsets` that the source has written by itself.
 async fn own_offsets(theirs: &Side<'_>, partition: Partition<'_>, offsets: Range<Offset>) -> Result<Offset> {
-    let (mut reader, mut next) = (Reader::new(theirs, partition, offsets.clone(), End::High), offsets.start);
+    let mut reader = Reader::new(theirs, partition, offsets.clone(), End::High);
+    let mut next = offsets.start;
     while let Some(batch) = reader.peek().await?
         && batch.header.base_offset == next
         && is_sources_own(partition.topic, &batch.header, &batch.bytes)

@@ -65,8 +65,8 @@ pub(super) async fn set(theirs: &Side<'_>, mut positions: Vec<Position<'_>>) -> 
 
 async fn commit(theirs: &Side<'_>, positions: &[Position<'_>]) -> Result<()> {
     let Group { id, is_share, .. } = positions[0].group;
-    let (to, topics) =
-        (Target::Coordinator(id.as_str().into()), positions.chunk_by(|one, next| one.topic == next.topic));
+    let to = Target::Coordinator(id.as_str().into());
+    let topics = positions.chunk_by(|one, next| one.topic == next.topic);
     let check = |api, code, topic: &str| match ErrorCode::from_code(code) {
         ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => Err(Error::refused(has_members(id))),
         ErrorCode::TopicAuthorizationFailed => source::check(api, code, Operation::Read, topic),

@@ -103,17 +103,20 @@ async fn run(
     checks: &mut CheckResults<'_>,
     lifted: &mut Vec<TopicId>,
 ) -> Result<()> {
-    let (image, topics_are_all) = (job.here.image(), topics.is_none());
+    let image = job.here.image();
+    let topics_are_all = topics.is_none();
     let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
     let own = image.topics().filter(|topic| topics.is_none() && topic.adopted.is_none() && !is_internal(&topic.name));
     checks.add(Condition::LeftBehind, own.map(|topic| format!("topic {}, which was created here", topic.name)));
-    let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
+    let topics = names(&partitions);
+    let sides @ [ours, theirs] = &Side::both(job).await?;
     refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
 
     let ends = check::clients(ours, &partitions, checks).await?;
     let transactions = carried::settle(sides, &partitions, checks).await?;
     let starts = ours.ends(&partitions, End::Start).await?;
-    let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
+    let cuts = ours.cuts(&partitions).await?;
+    let their_ends = theirs.ends(&partitions, End::High).await?;
     let (limits, old) = batch_limits(theirs, &topics).await?;
     let mut streams = Vec::new();
     for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
@@ -213,7 +216,8 @@ async fn batch_limits<'a>(
     theirs: &Side<'_>,
     topics: &[&'a str],
 ) -> Result<(BTreeMap<&'a str, usize>, BTreeSet<&'a str>)> {
-    let (mut limits, mut old) = (BTreeMap::new(), BTreeSet::new());
+    let mut limits = BTreeMap::new();
+    let mut old = BTreeSet::new();
     for topics in topics.chunks(source::ITEMS_PER_REQUEST) {
         let configs = theirs.retry(async || source::configs(theirs.brokers, &theirs.cluster(), topics).await).await?;
         for (topic, config) in topics.iter().zip(configs) {
@@ -239,7 +243,8 @@ async fn begin<'a>(
     there: &[Group],
     checks: &mut CheckResults<'_>,
 ) -> Result<()> {
-    let (mut positions, mut busy) = (offsets::positions(here, there), BTreeSet::new());
+    let mut positions = offsets::positions(here, there);
+    let mut busy = BTreeSet::new();
     for stream in &mut *streams {
         (theirs.job.progress)(Progress::Planned(stream.left()));
         let Partition { topic, number } = stream.partition;
@@ -262,7 +267,9 @@ async fn set_due(theirs: &Side<'_>, streams: &mut [Stream<'_>]) -> Result<()> {
 }
 
 async fn send_all(theirs: &Side<'_>, streams: Vec<Stream<'_>>, producer: ProducerId) -> Result<()> {
-    let (mut waiting, mut active, mut notes) = (streams.into_iter(), Vec::new(), Vec::new());
+    let mut waiting = streams.into_iter();
+    let mut active = Vec::new();
+    let mut notes = Vec::new();
     loop {
         active.extend(waiting.by_ref().take(MAX_CONCURRENCY - active.len()));
         let batches = together(active.iter_mut().map(|stream| stream.next_batch(producer))).await;

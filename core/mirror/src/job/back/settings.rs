@@ -18,7 +18,8 @@ type Values = BTreeMap<String, String>;
 
 /// Carries the settings of the queues of `topics`, and names the keys that still differ.
 pub(super) async fn carry(theirs: &Side<'_>, topics: &[&str], groups: &[Group], checks: &mut CheckResults<'_>) {
-    let (image, cluster) = (theirs.job.here.image(), theirs.cluster());
+    let image = theirs.job.here.image();
+    let cluster = theirs.cluster();
     let named = topics.iter().filter_map(|name| image.topic(name)).flat_map(|topic| topic.settings.queues.iter());
     let reading = groups.iter().filter(|group| !group.offsets.is_empty()).map(|group| group.id.as_str());
     let all: BTreeSet<&str> = named.map(|id| &**id).chain(reading).collect();
@@ -63,7 +64,8 @@ mod tests {
     #[test]
     fn a_return_deletes_no_key_and_configures_no_dead_letters() {
         let values = |keys: &[&str]| keys.iter().map(|key| ((*key).to_owned(), String::new())).collect::<Values>();
-        let (copy, topic) = ("errors.deadletterqueue.copy.record.enable", DEAD_LETTER_TOPIC.name);
+        let copy = "errors.deadletterqueue.copy.record.enable";
+        let topic = DEAD_LETTER_TOPIC.name;
         let ours = values(&["a", copy, topic, DEAD_LETTER_USER.name, SHARE_TOPICS.name]);
         assert_eq!(differences(&ours, &values(&["b", topic])), (vec!["a"], vec!["b", copy]));
         assert_eq!(differences(&ours, &values(&[copy])), (vec![], vec!["a", topic]));

@@ -51,7 +51,8 @@ impl<'a> Stream<'a> {
 
     /// Translates the positions whose records the source has already.
     pub(super) async fn resume(&mut self) -> Result<()> {
-        let (start, below) = ((self.owed.from, self.owed.cut), self.take_upto(self.owed.common));
+        let start = (self.owed.from, self.owed.cut);
+        let below = self.take_upto(self.owed.common);
         for Position { group, .. } in below.iter().filter(|position| position.offset > self.owed.from) {
             let text = format!("group {} may read some records of a carried transaction again", group.id);
             self.sides[0].job.warn(self.partition, &text);
@@ -76,7 +77,8 @@ impl<'a> Stream<'a> {
     async fn recount(&mut self, from: (Offset, Offset), to: (Offset, Offset)) -> Result<()> {
         let positions = self.take_upto(to.0);
         let is_plain = |position: &Position<'_>| position.offset == to.0 || to.0 - from.0 == to.1 - from.1;
-        let (mut counted, mut next) = (Vec::new(), from.1);
+        let mut counted = Vec::new();
+        let mut next = from.1;
         if !positions.iter().all(is_plain) {
             let mut reader = Reader::new(&self.sides[0], self.partition, from.0..to.0, End::Stable);
             while let Some(batch) = reader.peek().await? {
@@ -112,10 +114,14 @@ impl<'a> Stream<'a> {
 
     /// Builds the next batch, and enters it into the note. Returns `None` if no committed record is left.
     pub(super) async fn next_batch(&mut self, producer: ProducerId) -> Result<Option<Bytes>> {
-        let (Returned { upto, source_end, .. }, end) = (self.note, self.reader.unread.end);
-        let (mut builder, mut codec, mut full_at) = (BatchBuilder::with_capacity(0), Codec::None, None);
+        let Returned { upto, source_end, .. } = self.note;
+        let end = self.reader.unread.end;
+        let mut builder = BatchBuilder::with_capacity(0);
+        let mut codec = Codec::None;
+        let mut full_at = None;
         let has_conditions = self.partition.topic.settings.conditional_bytes.is_some();
-        let (id, mut is_marked) = (self.note.producer.unwrap_or(producer).to_string(), false);
+        let id = self.note.producer.unwrap_or(producer).to_string();
+        let mut is_marked = false;
         while full_at.is_none()
             && let Some(batch) = self.reader.peek().await?
         {
@@ -166,7 +172,9 @@ impl<'a> Stream<'a> {
 
     /// Produces the batch that the note names, and moves the note beyond it.
     pub(super) async fn send(&mut self, batch: Option<Bytes>) -> Result<()> {
-        let (theirs, partition, expected) = (&self.sides[1], self.partition, self.note.source_end);
+        let theirs = &self.sides[1];
+        let partition = self.partition;
+        let expected = self.note.source_end;
         if let Some(batch) = batch {
             theirs.pace(batch.len()).await;
             let at = self.produce(batch).await?;
@@ -189,8 +197,10 @@ impl<'a> Stream<'a> {
     }
 
     async fn produce(&self, batch: Bytes) -> Result<Offset> {
-        let (theirs, partition) = (&self.sides[1], self.partition);
-        let (name, batches) = (&*partition.topic.name, [(partition.number, batch)]);
+        let theirs = &self.sides[1];
+        let partition = self.partition;
+        let name = &*partition.topic.name;
+        let batches = [(partition.number, batch)];
         let ask = LeaderClient {
             brokers: theirs.brokers,
             leaders: &|_, _| theirs.leader(partition),

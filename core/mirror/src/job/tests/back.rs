@@ -128,7 +128,8 @@ fn an_old_format_stops_a_return_before_it_changes_anything() {
 fn stray_and_deleted_records_stop_a_return_unless_they_are_waived() {
     let mut world = world();
     write(world.theirs.get_mut(), "x1");
-    (world.theirs.get_mut().takes_any_first_sequence, world.ours.get_mut().log("t", 0).start) = (true, 3);
+    world.theirs.get_mut().takes_any_first_sequence = true;
+    world.ours.get_mut().log("t", 0).start = 3;
     for (condition, case) in
         [(Condition::Gaps, "t-0 has lost offsets 2 to 2 here"), (Condition::Stray, "ends at offset 3")]
     {
@@ -157,7 +158,8 @@ fn a_redriven_job_keeps_its_mark_and_a_bare_letter_names_no_offset() {
 }
 
 fn strays(world: &World) -> usize {
-    let (mut watch, mut errors) = (Watch::default(), Vec::new());
+    let mut watch = Watch::default();
+    let mut errors = Vec::new();
     watch.round(&world.theirs, world, &mut errors).now_or_never().unwrap().unwrap();
     assert!(errors.is_empty(), "{errors:?}");
     watch.found().len()

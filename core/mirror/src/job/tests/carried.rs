@@ -128,7 +128,9 @@ fn a_lost_transaction_that_holds_offsets_at_the_source_stops_a_return_soon_and_b
     let mut world = World::new("delete", "a1 b1", "a1", Some(1));
     world.theirs.get_mut().commit("g", "t", 1);
     world.theirs.get_mut().committing.push("filter");
-    let (source, start, timing) = (Held(&world), world.now().instant, Timing::default());
+    let source = Held(&world);
+    let start = world.now().instant;
+    let timing = Timing::default();
     let job = Job { source: &source, ours: &world.ours, here: &world, progress: &|_| {}, timing, waived: &[] };
     let error = give_back(job, None).now_or_never().unwrap().unwrap_err().to_string();
     assert!(error.contains("id filter"), "{error}");

@@ -17,7 +17,8 @@ fn expect(world: &World, expected: &str) {
         outcome.is_ok() || is_longer || outcome.as_ref().is_err_and(|error| error.to_string().starts_with("[stray]")),
         "{outcome:?}"
     );
-    let (mut found, mut left) = (String::new(), 0);
+    let mut found = String::new();
+    let mut left = 0;
     for step in &*world.steps.borrow() {
         match step {
             Progress::Difference(text) => found += text,

@@ -48,7 +48,8 @@ pub(super) fn write(kafka: &mut Kafka, script: &str) {
                 log.aborted.extend(word.starts_with('!').then_some((WRITER, log.end)));
             }
             for record in word.trim_start_matches(['?', '!']).split('+').map(str::as_bytes) {
-                let (value, headers) = (Some(&record[1..]).filter(|value| value != b"-"), [(record, None)].into_iter());
+                let value = Some(&record[1..]).filter(|value| value != b"-");
+                let headers = [(record, None)].into_iter();
                 builder.append(record[0].into(), &RecordFields { key: Some(&record[..1]), value, headers });
             }
             log.append(&builder.build().unwrap());
@@ -97,7 +98,9 @@ impl World {
         let [ours, theirs] = [ours, theirs].map(|script| {
             let mut cluster = Cluster::new(&["t"], 0);
             let kafka = cluster.get_mut();
-            (kafka.is_strict, kafka.has_new_group_apis, kafka.fetch_batches) = (true, true, Some(3));
+            kafka.is_strict = true;
+            kafka.has_new_group_apis = true;
+            kafka.fetch_batches = Some(3);
             // A batch has room for three records.
             kafka.configure(&[("max.message.bytes", "140")]);
             write(kafka, script);

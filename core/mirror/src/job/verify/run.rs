@@ -40,7 +40,8 @@ pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<
 async fn look(job: Job<'_>, names: Option<&[String]>, checks: &mut CheckResults<'_>) -> Result<()> {
     let Job { source, here, timing, .. } = job;
     fresh_image(here).await?;
-    let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+    let scope = Scope::of_link(here)?;
+    let cluster = source::cluster(source).await?;
     if names.is_none() {
         checks.add(Condition::Names, scope.existing(&cluster));
         let missing = scope.followed(&cluster).into_iter().filter(|name| scope.image.topic(name).is_none());
@@ -84,7 +85,9 @@ fn compare<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a,
             Ok([ends(End::Start).await?, ends(End::Stable).await?, ends(End::High).await?])
         };
         // In this order, ends above a cut come with that cut, and the source's offsets are at least those of a mirror.
-        let (here, cuts, there) = (read(ours).await?, ours.cuts(&partitions).await?, read(theirs).await?);
+        let here = read(ours).await?;
+        let cuts = ours.cuts(&partitions).await?;
+        let there = read(theirs).await?;
         let mut work = Vec::new();
         for (at, (&partition, cut)) in partitions.iter().zip(cuts).enumerate() {
             let [[start, stable, end], [their_start, their_stable, their_end]] =

@@ -183,7 +183,8 @@ fn log_levels_can_be_described_and_changed() {
         assert_eq!(codes(&admin.request(1, &set(&[("node", 0, Some(level))]))), [0]);
         assert!(shown(&mut admin).starts_with(&format!("node={level}/6")));
     }
-    let (refused, invalid) = (ErrorCode::InvalidConfig.code(), ErrorCode::InvalidRequest.code());
+    let refused = ErrorCode::InvalidConfig.code();
+    let invalid = ErrorCode::InvalidRequest.code();
     for (operation, code) in [
         (("node", 0, Some("debug")), refused),
         (("nonsense", 0, Some("DEBUG")), refused),
@@ -200,7 +201,8 @@ fn log_levels_can_be_described_and_changed() {
 
 #[test]
 fn no_client_marks_a_setting_as_derived() {
-    let (mut admin, refused) = (Admin::new(&[]), ErrorCode::InvalidConfig.code());
+    let mut admin = Admin::new(&[]);
+    let refused = ErrorCode::InvalidConfig.code();
     admin.world.topic("a", 1, &[]);
     for kind in [TOPIC, crate::api::config_resource::GROUP] {
         let replaced = vec![replace(kind, "a", &[("derived.keys", Some("retention.ms"))])];

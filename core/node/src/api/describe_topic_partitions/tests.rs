@@ -66,7 +66,8 @@ fn no_name_means_every_topic() {
 #[test]
 fn topics_that_do_not_exist_are_errors() {
     let response = admin().request(0, &request(&["nope", CONSUMER_OFFSETS, "b", "bad name", "b"], 100));
-    let (unknown, invalid) = (ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::InvalidTopicException.code());
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
+    let invalid = ErrorCode::InvalidTopicException.code();
     let expected = [
         (CONSUMER_OFFSETS, unknown, vec![]),
         ("b", 0, vec![0, 1]),
@@ -83,7 +84,9 @@ fn all_pages_together_have_every_partition_once() {
     let mut admin = admin();
     for names in [&[][..], &["a", "b", "x"][..]] {
         for limit in 1..=6 {
-            let (mut seen, mut cursor, mut pages) = (Vec::new(), None, 0);
+            let mut seen = Vec::new();
+            let mut cursor = None;
+            let mut pages = 0;
             loop {
                 let response = admin.request(0, &request(names, limit).with_cursor(cursor.clone()));
                 let mut count = 0;

@@ -32,7 +32,8 @@ fn rows(response: &ElectLeadersResponse) -> Vec<(&str, Vec<(i32, i16)>)> {
 fn a_healthy_partition_needs_no_election() {
     let mut admin = Admin::new(&[]);
     admin.world.topic("a", 2, &[]);
-    let (healthy, unknown) = (ErrorCode::ElectionNotNeeded.code(), ErrorCode::UnknownTopicOrPartition.code());
+    let healthy = ErrorCode::ElectionNotNeeded.code();
+    let unknown = ErrorCode::UnknownTopicOrPartition.code();
     for version in API.min..=API.max {
         for election in 0..=1 {
             let wanted: &[(&str, &[i32])] = &[("b", &[0]), ("a", &[1, 0, 2, 1])];

@@ -106,7 +106,9 @@ fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
 
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
 fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
-    let (id, by_id, owner) = (cx.connection.id, cx.version >= TOPIC_ID_FROM, cx.connection.owner(&cx.image()));
+    let id = cx.connection.id;
+    let by_id = cx.version >= TOPIC_ID_FROM;
+    let owner = cx.connection.owner(&cx.image());
     let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, id, cx.viewer(), &owner, targets.len())
     else {
         return outside(cx, targets);
@@ -166,7 +168,8 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
     locked.advance_epoch();
-    let (targets, next_epoch) = (pending(&locked), locked.epoch());
+    let targets = pending(&locked);
+    let next_epoch = locked.epoch();
     drop(locked);
     Ok(OpenedFetch { session: Some(InSession { session, next_epoch }), full: false, targets })
 }

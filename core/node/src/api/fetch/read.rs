@@ -170,7 +170,8 @@ pub(super) fn read(
         Ok(view) => view,
         Err(error) => return Outcome::failed(Some(partition), error),
     };
-    let (known_epoch, seen) = (target.wanted.leader_epoch, view.log.high_watermark());
+    let known_epoch = target.wanted.leader_epoch;
+    let seen = view.log.high_watermark();
     let found = match serves(cx, &view, known_epoch, consumer) {
         Err(error) => Err(error),
         // The position may be one in the replaced topic, until the consumer's coordinator has fenced it (rule B26).
@@ -241,7 +242,8 @@ fn nearer(
 /// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so, returns
 /// the last epoch that both share and its end offset.
 fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let (last, from) = (target.wanted.last_epoch, target.wanted.offset);
+    let last = target.wanted.last_epoch;
+    let from = target.wanted.offset;
     if last < 0 {
         return Ok(None);
     }
@@ -257,7 +259,8 @@ fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Opt
 /// Cuts `slice` in front of its first batch that is not due at `now`, and returns that batch's time (queues Q4).
 #[mutation(FetchBeforeDue => None)]
 fn cut_at_due(slice: &mut Slice, aborted: &[AbortedTransaction], now: Timestamp) -> Option<Timestamp> {
-    let (mut length, is_aborted) = (0, abortions(aborted));
+    let mut length = 0;
+    let is_aborted = abortions(aborted);
     loop {
         let header = BatchHeader::parse(slice.bytes.get(length..)?).ok()?;
         if !header.is_control() && header.latest_timestamp() > now && !is_aborted(&header) {
@@ -288,7 +291,8 @@ fn slice(
     // A truncation may come between the two reads, but a response must not have the offsets in the wrong order.
     let last_stable = known_stable.unwrap_or_else(|| log.last_stable_offset()).min(high_watermark);
     let end = if committed_only { last_stable } else { high_watermark };
-    let (from, log_start) = (target.wanted.offset, log.log_start());
+    let from = target.wanted.offset;
+    let log_start = log.log_start();
     let readable = view.readable_end();
     if (readable..Offset::MAX).contains(&from) && (from != end || view.hides(from)) {
         return Err(ErrorCode::KafkaStorageError);

@@ -100,11 +100,13 @@ impl PendingFetch {
     ///
     /// A fetch misses notifications while it pauses. So it must have enough, or watch all its partitions afterwards.
     pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Result<Resume, WireError> {
-        let (image, pause_at) = (cx.image(), self.bytes.saturating_add(step_bytes));
+        let image = cx.image();
+        let pause_at = self.bytes.saturating_add(step_bytes);
         for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
             let is_behind = self.outcomes.last().is_some_and(|outcome| outcome.has_more);
             if self.bytes >= pause_at && (self.bytes >= self.min_bytes || is_behind) {
-                (self.deadline, cx.out.continues) = (Instant::NEVER, true);
+                self.deadline = Instant::NEVER;
+                cx.out.continues = true;
                 return Ok(Resume::Wait);
             }
             let outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);

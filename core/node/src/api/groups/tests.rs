@@ -73,8 +73,10 @@ impl GroupApis {
         version: i16,
     ) -> Context<'a> {
         let shared = &world.shared;
-        let (directory, settings) = (&shared.directory, &*shared.settings);
-        let (now, checks) = (world.now, crate::api::Checks::default());
+        let directory = &shared.directory;
+        let settings = &*shared.settings;
+        let now = world.now;
+        let checks = crate::api::Checks::default();
         Context { now, directory, settings, connection, api_key: 0, version, client_id: "app", shared, out, checks }
     }
 
@@ -349,7 +351,8 @@ fn groups_are_described_listed_and_deleted_at_every_version() {
         let deleted = apis.ask(version, &DeleteGroupsRequest::default().with_groups_names(names));
         let seen: Vec<_> =
             deleted.results.iter().map(|r| (&**r.group_id, ErrorCode::from_code(r.error_code))).collect();
-        let (full, missing) = (ErrorCode::NonEmptyGroup, ErrorCode::GroupIdNotFound);
+        let full = ErrorCode::NonEmptyGroup;
+        let missing = ErrorCode::GroupIdNotFound;
         assert_eq!(seen, [("a", ErrorCode::None), ("g", full), ("none", missing)]);
     }
 }

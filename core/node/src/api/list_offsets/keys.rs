@@ -48,8 +48,10 @@ fn ask(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Resu
 impl PendingRead {
     /// Names the corrupt records of the partition, if it has any.
     fn corruption(&self, cx: &Context<'_>) -> Option<String> {
-        let (image, asked) = (cx.image(), self.0.topics.first()?);
-        let (topic, partition) = (image.topic(&asked.name)?, asked.partitions.first()?.partition_index);
+        let image = cx.image();
+        let asked = self.0.topics.first()?;
+        let topic = image.topic(&asked.name)?;
+        let partition = asked.partitions.first()?.partition_index;
         let offsets = lookup::hosted(cx.directory, topic, partition).ok()?.log.corrupt_offsets()?;
         Some(format!("{}. {CORRUPTION_ADVICE}", name_corruption(&topic.name, partition, &offsets)))
     }

@@ -194,7 +194,8 @@ fn response(
     if let Some(injected) = &cx.connection.injected {
         for topic in &mut topics {
             if let Err(error) = injected.check(topic.name.as_ref().map(|name| name.as_str())) {
-                (topic.error_code, topic.partitions) = (error.code(), Vec::new());
+                topic.error_code = error.code();
+                topic.partitions = Vec::new();
             }
         }
     }

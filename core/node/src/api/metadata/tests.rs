@@ -285,7 +285,8 @@ fn a_degraded_broker_sends_away_only_the_clients_that_it_cannot_help() {
         let conditions =
             millrace_raft::Conditions { drained: Some(BrokerId(1)), is_drained_slow, ..Default::default() };
         world.shared.directory.vitals().set_conditions(conditions.into());
-        let (connection, request) = (world.connect(), request(&[name]).with_allow_auto_topic_creation(false));
+        let connection = world.connect();
+        let request = request(&[name]).with_allow_auto_topic_creation(false);
         assert_eq!(world.request(connection, 12, &request).brokers.len(), 1);
         world.advance(2_000);
         world.send(connection, 12, 2, &request);
@@ -300,7 +301,8 @@ fn a_broker_with_stale_metadata_tells_a_new_client_only_the_brokers() {
     world.topic("a", 1, &[]);
     world.shared.directory.vitals().set_handicap(Some(Handicap::Stale));
     let connection = world.connect();
-    let (withheld, told) = (ErrorCode::LeaderNotAvailable, ErrorCode::None);
+    let withheld = ErrorCode::LeaderNotAvailable;
+    let told = ErrorCode::None;
     for (pause, may_create, error) in [(0, false, withheld), (0, true, withheld), (2_000, false, told)] {
         world.advance(pause);
         let response = world.request(connection, 12, &request(&["a"]).with_allow_auto_topic_creation(may_create));
@@ -334,7 +336,8 @@ fn commands_and_the_work_in_the_store_avoid_a_wrong_clock() {
     let cases = [(1_u8, false, true, 2), (1, true, true, 1), (2, false, true, 1), (1, false, false, 1)];
     for (wrong, is_over, has_peer, executor) in cases {
         admin.world.set_reachable(2, has_peer);
-        let (broker, symptom) = (BrokerId(i32::from(wrong)), Symptom::Clock(3_600_000));
+        let broker = BrokerId(i32::from(wrong));
+        let symptom = Symptom::Clock(3_600_000);
         let directory = &admin.world.shared.directory;
         directory.vitals().set_degraded(vec![Degradation { is_over, ..Degradation::new(broker, symptom, true) }]);
         assert_eq!(crate::host::executor(directory), Some(BrokerId(executor)));

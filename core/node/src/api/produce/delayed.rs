@@ -60,11 +60,15 @@ pub(super) fn check(
 
 /// Counts the records of a batch as unread jobs of the topic's queues. Returns false if one of those has no room.
 fn reserve(cx: &Context<'_>, topic: &Topic, view: &PartitionView, header: &BatchHeader) -> bool {
-    let (image, from, jobs) = (cx.directory.image(), view.log.log_end(), i64::from(header.records.max(0)));
+    let image = cx.directory.image();
+    let from = view.log.log_end();
+    let jobs = i64::from(header.records.max(0));
     let room = i64::try_from(cx.shared.pools.get(Kind::Delayed).size() / 8 * 7).unwrap_or(i64::MAX);
-    let (epoch, latest) = (view.leader_epoch(), view.log.newest_timestamp());
+    let epoch = view.leader_epoch();
+    let latest = view.log.newest_timestamp();
     let inherited = (latest > cx.now.wall.saturating_add(SOON_MS)).then(|| view.log.log_start());
-    let (due, partitions) = (header.max_timestamp.max(latest), topic.partitions.len() as i64);
+    let due = header.max_timestamp.max(latest);
+    let partitions = topic.partitions.len() as i64;
     let mut unread = cx.shared.delays.unread.lock();
     view.needs_delay_room.store(true, Ordering::Relaxed);
     if unread.is_full(view.partition, &topic.settings.queues, cx.now.wall) {

@@ -30,7 +30,8 @@ pub(super) fn refusal(cx: &Context<'_>, partition: TopicPartition, error: &Batch
     let result = PartitionResult::bad_batch(error);
     match (error, max_delay_ms(cx, partition)) {
         (BatchError::Timestamp { timestamp, latest, .. }, Some(limit)) if timestamp > latest => {
-            let (delay, key) = (timestamp.saturating_sub(*latest).saturating_add(limit), DELIVERY_MAX_DELAY_MS.name);
+            let delay = timestamp.saturating_sub(*latest).saturating_add(limit);
+            let key = DELIVERY_MAX_DELAY_MS.name;
             result.reworded(format!("a delay of {delay} ms is above the topic's {key} of {limit}"))
         }
         _ => result,

@@ -54,7 +54,9 @@ impl Validation {
         let Some(topic) = image.topic_by_id(batch.append.partition.topic) else {
             return Some((batch, Some(PartitionResult::refused(ErrorCode::UnknownTopicOrPartition))));
         };
-        let (mut faults, mut uses, mut records) = (Faults::new(), Vec::new(), Vec::new());
+        let mut faults = Faults::new();
+        let mut uses = Vec::new();
+        let mut records = Vec::new();
         for ((part, id), indexes) in named.0 {
             let Some(strategy) = topic.settings.validation[part as usize] else { continue };
             match id.map(|id| SchemaUse { id, part, strategy, topic: Arc::clone(&topic.name) }) {
@@ -116,7 +118,8 @@ fn report(cx: &Context<'_>, batch: &Batch, cause: &str) {
     let image = cx.image();
     let Some(topic) = image.topic_by_id(batch.append.partition.topic) else { return };
     cx.shared.registered.count_refusal(&topic.name);
-    let (client, user) = (&cx.connection.origin.client_host, cx.connection.principal.name());
+    let client = &cx.connection.origin.client_host;
+    let user = cx.connection.principal.name();
     tracing::warn!(%client, user, cause, "schema validation refused a batch for topic {}", topic.name);
 }
 

@@ -109,7 +109,8 @@ impl Verifier {
     /// Calls the coordinator, unless the batch's transaction is known to be open in the partition or an earlier batch
     /// has to open it. Returns the token of the call, and the question.
     fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, Question)>, PartitionResult> {
-        let (header, partition) = (batch.batches.header(), batch.append.partition);
+        let header = batch.batches.header();
+        let partition = batch.append.partition;
         let Some(transactional_id) = &self.transactional_id else {
             let why = "a transactional batch needs a request with a transactional id";
             return Err(PartitionResult::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));

@@ -373,7 +373,8 @@ impl Waiting for PendingProduce {
     }
 
     fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        (self.step_bytes, cx.out.scan_cost) = (0, 0);
+        self.step_bytes = 0;
+        cx.out.scan_cost = 0;
         while self.step_bytes + cx.out.scan_cost < STEP_BYTES
             && let Some((append, response_index, check, size)) = self.later.pop_front()
         {

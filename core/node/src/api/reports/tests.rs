@@ -40,7 +40,8 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
     admin.world.neighbour(3, None);
     admin.world.set_reachable(3, false);
     let id = admin.world.placed("t", &[&[1, 2, 3], &[1, 2, 3]]);
-    let (led, followed) = (TopicPartition::new(id, 0), TopicPartition::new(id, 1));
+    let led = TopicPartition::new(id, 0);
+    let followed = TopicPartition::new(id, 1);
     admin.world.lead(led, 4, &[1, 2]);
     admin.world.view(led).set_held_by_all(Some(-9));
     admin.world.lead(followed, 4, &[1, 2]);
@@ -59,9 +60,11 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
     let whole = |at: usize| ReplicaReport::read(&response.results[0].topics[0].partitions[at].unknown_tagged_fields);
     assert_eq!(whole(0).unwrap().voters.unwrap().keys, [(BrokerId(1), crate::testing::DIRECTORY)]);
     let report = |at: usize| whole(at).map(|report| ReplicaReport { voters: None, ..report });
-    let (leader, in_sync) = (Some(BrokerId(1)), vec![BrokerId(1), BrokerId(2)]);
+    let leader = Some(BrokerId(1));
+    let in_sync = vec![BrokerId(1), BrokerId(2)];
     assert_eq!(report(0), Some(ReplicaReport { epoch: 4, leader, max_lag: 9, in_sync, ..ReplicaReport::default() }));
-    let (leader, faults) = (Some(BrokerId(2)), BTreeSet::from([DiskFault::Full, DiskFault::Failed]));
+    let leader = Some(BrokerId(2));
+    let faults = BTreeSet::from([DiskFault::Full, DiskFault::Failed]);
     let violation = Some("flushed <= log end (2 > 1)".to_owned());
     assert_eq!(report(1), Some(ReplicaReport { epoch: 5, leader, faults, violation, ..ReplicaReport::default() }));
 }
@@ -98,7 +101,9 @@ fn the_cluster_reports_operations_only_on_request() {
 
 #[test]
 fn the_format_is_that_of_earlier_releases() {
-    let (leader, faults, in_sync) = (Some(BrokerId(3)), [DiskFault::Full].into(), vec![BrokerId(5)]);
+    let leader = Some(BrokerId(3));
+    let faults = [DiskFault::Full].into();
+    let in_sync = vec![BrokerId(5)];
     let replica =
         ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync, ..ReplicaReport::default() }.write();
     let report = |ended, progress| OperationReport { number: 1, ended, moved: 2, progress };

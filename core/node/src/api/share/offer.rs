@@ -95,7 +95,8 @@ pub(super) struct Offers {
 
 impl Offers {
     pub(super) fn new(group: &Arc<str>, reading: ReadSettings, wanted: &Wanted) -> Self {
-        let (max_bytes, records) = (wanted.max_bytes.min(MAX_CALL_BYTES), OFFER_FACTOR * i64::from(wanted.max_records));
+        let max_bytes = wanted.max_bytes.min(MAX_CALL_BYTES);
+        let records = OFFER_FACTOR * i64::from(wanted.max_records);
         Self {
             group: Arc::clone(group),
             reading,
@@ -135,7 +136,8 @@ impl Offers {
         exchange: &mut PartitionExchange,
     ) -> Result<(), RemoteReadError> {
         let view = tiers.view;
-        let (log, committed_only) = (&view.log, self.reading.committed_only);
+        let log = &view.log;
+        let committed_only = self.reading.committed_only;
         let freed = part.plan.as_ref().filter(|_| !part.pending.is_empty()).and_then(|plan| plan.ranges.first());
         let from = match part.position {
             Some(SharePosition::At(_) | SharePosition::Blocked) if freed.is_some() => freed.map(|it| *it.start()),
@@ -170,7 +172,8 @@ impl Offers {
             self.has_more = true;
             return Ok(());
         }
-        let (upto, is_first) = (end.min(view.readable_end()), self.bytes == 0);
+        let upto = end.min(view.readable_end());
+        let is_first = self.bytes == 0;
         if let Some(plan) = part.plan.clone().or_else(|| now.map(|_| first_plan(from))) {
             exchange.offer = self.follow(tiers, now, &plan, from..upto, part)?;
             return Ok(());
@@ -180,7 +183,8 @@ impl Offers {
         let offer = self.list(from, &slice, &aborted);
         self.cold.extend(slice.cold);
         self.has_more |= offer.to < upto;
-        (exchange.offer, part.offered) = (Some(offer).filter(|offer| offer.to > from), vec![slice.bytes]);
+        exchange.offer = Some(offer).filter(|offer| offer.to > from);
+        part.offered = vec![slice.bytes];
         Ok(())
     }
 
@@ -207,7 +211,8 @@ impl Offers {
 
     /// Lists the batches of `slice` that have records for the group.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
-        let (bytes, is_aborted) = (&*slice.bytes, abortions(aborted));
+        let bytes = &*slice.bytes;
+        let is_aborted = abortions(aborted);
         let mut offer = Offer { from, to: from, ..Offer::default() };
         for (header, place) in batches(bytes) {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
@@ -220,7 +225,8 @@ impl Offers {
                 }
                 let first = offer.to.max(*span.start());
                 offer.to = span.end().saturating_add(1);
-                (self.records, self.batches) = (self.records - (offer.to - first), self.batches - 1);
+                self.records = self.records - (offer.to - first);
+                self.batches = self.batches - 1;
                 offer.batches.push(first..=*span.end());
             }
             offer.to = header.last_offset().saturating_add(1);
@@ -251,7 +257,8 @@ impl Offers {
         self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
         let Ok(plain) = plain else { return false };
         let Ok(headers) = RawRecord::take(&mut &*plain).and_then(|first| first.headers()) else { return false };
-        let (mark, own) = (Some(REDRIVE_GROUP.as_bytes()), Some(self.group.as_bytes()));
+        let mark = Some(REDRIVE_GROUP.as_bytes());
+        let own = Some(self.group.as_bytes());
         headers.flatten().any(|(name, group)| name == mark && group != own)
     }
 
@@ -266,7 +273,9 @@ impl Offers {
         let plain = header.plain_records(batch, MAX_DECOMPRESSED);
         self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
         let plain = plain.ok()?;
-        let (mut rest, mut next, mut spans) = (&*plain, header.base_offset, Vec::<RangeInclusive<Offset>>::new());
+        let mut rest = &*plain;
+        let mut next = header.base_offset;
+        let mut spans = Vec::<RangeInclusive<Offset>>::new();
         for _ in 0..header.records {
             let offset = header.offset_of(&RawRecord::take(&mut rest).ok()?);
             if !(next..=header.last_offset()).contains(&offset) {

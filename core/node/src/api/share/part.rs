@@ -102,7 +102,8 @@ impl Part {
             && let Ok(topic) = lookup::topic_by_id(image, self.partition.topic.0)
             && let Err(refusal) = cx.require(Operation::Read, Resource::Topic(&topic.name))
         {
-            (self.is_refused, self.error) = (true, refusal);
+            self.is_refused = true;
+            self.error = refusal;
             self.fail_pending(refusal);
         }
         !self.is_refused
@@ -133,8 +134,13 @@ impl Part {
             return None;
         };
         self.seen = view.log.high_watermark();
-        let (partition, log_start, acknowledgements) = (self.own, view.log.log_start(), self.pending.clone());
-        let (initial, offer, epochs, nonces) = (None, None, Vec::new(), Vec::new());
+        let partition = self.own;
+        let log_start = view.log.log_start();
+        let acknowledgements = self.pending.clone();
+        let initial = None;
+        let offer = None;
+        let epochs = Vec::new();
+        let nonces = Vec::new();
         Some((
             view,
             PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs, nonces },
@@ -176,7 +182,8 @@ impl Part {
             answer.plan.as_ref().and_then(|_| reader.thin(header, batch, &answer.acquired, budget))
         });
         self.plan = answer.plan.map(Arc::new);
-        (self.acquired, self.position) = (answer.acquired, Some(answer.position));
+        self.acquired = answer.acquired;
+        self.position = Some(answer.position);
         if answer.position == SharePosition::Fenced && self.fetches {
             self.error = ErrorCode::NotLeaderOrFollower;
         }

@@ -50,7 +50,8 @@ struct OfferBuilder<'a> {
 impl OfferBuilder<'_> {
     /// The wanted offsets from `offer.to` on, up to `end`.
     fn wanted(&self, end: Offset) -> impl Iterator<Item = RangeInclusive<Offset>> + use<'_> {
-        let (ranges, from) = (&self.plan.ranges, self.offer.to);
+        let ranges = &self.plan.ranges;
+        let from = self.offer.to;
         let rest = ranges.iter().skip(ranges.partition_point(|range| *range.end() < from));
         let cut = move |range: &RangeInclusive<Offset>| from.max(*range.start())..=(end - 1).min(*range.end());
         rest.map(cut).take_while(|range| !range.is_empty())
@@ -83,7 +84,8 @@ impl Offers {
         let reader = BatchReader { front: tiers.front, client: tiers.client, partition: part.own };
         let mut listing =
             OfferBuilder { plan, reader, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
-        let (before, mut seen) = (self.bytes, 0);
+        let before = self.bytes;
+        let mut seen = 0;
         part.offered.clear();
         loop {
             let Some(range) = listing.wanted(readable.end).next() else { break };
@@ -108,7 +110,8 @@ impl Offers {
                 self.has_more = true;
                 break;
             }
-            let (reached, is_aborted) = (listing.offer.to, abortions(&aborted));
+            let reached = listing.offer.to;
+            let is_aborted = abortions(&aborted);
             let mut length = 0;
             for (header, place) in batches(&slice.bytes) {
                 let is_needed = listing.wanted(header.last_offset().saturating_add(1)).next().is_some();
@@ -137,7 +140,8 @@ impl Offers {
 
     /// Adds the wanted offsets up to the end of a batch.
     fn list_batch(&mut self, listing: &mut OfferBuilder<'_>, header: &BatchHeader, batch: &Bytes, is_aborted: bool) {
-        let (spans, end) = (self.spans(header, batch, is_aborted), header.last_offset().saturating_add(1));
+        let spans = self.spans(header, batch, is_aborted);
+        let end = header.last_offset().saturating_add(1);
         let listed = listing.offer.batches.len();
         listing.add(end, &spans);
         let OfferBuilder { plan, reader, now, offer, planned } = listing;

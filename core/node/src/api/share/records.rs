@@ -82,7 +82,8 @@ impl BatchReader<'_> {
 
 /// The `acquired` offsets of one batch.
 fn within<'a>(header: &BatchHeader, acquired: &'a Acquired) -> impl Iterator<Item = RangeInclusive<Offset>> + use<'a> {
-    let (first, last) = (header.base_offset, header.last_offset());
+    let first = header.base_offset;
+    let last = header.last_offset();
     let rest = acquired.iter().skip(acquired.partition_point(|(offsets, _)| *offsets.end() < first));
     rest.map(move |(it, _)| first.max(*it.start())..=last.min(*it.end())).take_while(|span| !span.is_empty())
 }

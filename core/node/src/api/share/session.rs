@@ -62,7 +62,8 @@ pub(super) struct Opened {
 
 /// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
 pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
-    let (key, closes) = (permitted(cx, request.group, request.member)?, request.epoch == CLOSE_EPOCH);
+    let key = permitted(cx, request.group, request.member)?;
+    let closes = request.epoch == CLOSE_EPOCH;
     let image = cx.image();
     let is_queue = image.is_queue(&key.0) && image.membership().supports(Feature::SlowJobs);
     let has_acks = request.named.iter().any(|(_, batches)| !batches.is_empty());
@@ -109,7 +110,9 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect();
     for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
         let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
-        (part.fetches, part.position, part.told) = (!closes, last.position, last.error);
+        part.fetches = !closes;
+        part.position = last.position;
+        part.told = last.error;
         part.plan.clone_from(&last.plan);
     }
     // Each fetch begins with another partition, so that a busy one cannot starve the others.
@@ -171,10 +174,12 @@ fn find(
     if has_acks {
         return Err(invalid("The first request of a share session cannot acknowledge records."));
     }
-    let (mut connection, mut response) = (cx.connection.id.0, cx.out.token());
+    let mut connection = cx.connection.id.0;
+    let mut response = cx.out.token();
     if let Some(mut replaced) = cx.connection.share_sessions.remove(key) {
         replaced.disown();
-        (connection, response) = (replaced.connection, response.max(replaced.response));
+        connection = replaced.connection;
+        response = response.max(replaced.response);
     }
     let places = cx.shared.pools.get(Kind::ShareSessions);
     cx.shared.parked_sessions.make_room(places, cx.now.instant);
@@ -203,7 +208,8 @@ pub(crate) fn close_share_sessions(shared: &FrontState, connection: &mut Connect
         }
         let (group, member) = key.clone();
         let origin = Some(ShareOrigin { is_cut: true, ..origin(shared, session.connection, session.response) });
-        let (directory, image) = (&shared.directory, shared.directory.image());
+        let directory = &shared.directory;
+        let image = shared.directory.image();
         let led = |at: &TopicPartition| Part::new(*at).survey(directory, &image).map(|(_, exchange)| exchange);
         let partitions = session.partitions.keys().filter_map(led).collect();
         let call = ShareCall::Exchange { member, origin, max_records: 0, is_exact: false, closes: true, partitions };

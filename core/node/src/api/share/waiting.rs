@@ -165,7 +165,8 @@ impl PendingShareRequest {
         let (mut exchanges, offers) = self.read(cx, until.is_some() || self.late_calls < MAX_LATE_CALLS);
         if let Some(offers) = offers {
             if !offers.cold.is_empty() && self.warm_rounds < MAX_WARM_ROUNDS {
-                (self.stage, self.warm_rounds) = (Stage::Warming(offers.cold.len()), self.warm_rounds + 1);
+                self.stage = Stage::Warming(offers.cold.len());
+                self.warm_rounds = self.warm_rounds + 1;
                 offers.cold.into_iter().for_each(|job| _ = cx.warm(job));
                 return Ok(Resume::Wait);
             }
@@ -196,10 +197,13 @@ impl PendingShareRequest {
         }
         let (indexes, partitions) = exchanges.into_iter().unzip();
         let (max_records, is_exact) = self.wanted.map_or((0, false), |wanted| (wanted.max_records, wanted.is_exact));
-        let (member, origin, closes) = (self.key.1.clone(), Some(self.origin), self.closes);
+        let member = self.key.1.clone();
+        let origin = Some(self.origin);
+        let closes = self.closes;
         let call = ShareCall::Exchange { member, origin, max_records, is_exact, closes, partitions };
         self.stage = Stage::Calling(cx.call(to_coordinator(&self.key.0, &call)), indexes);
-        (self.wait, self.warm_rounds) = (None, 0);
+        self.wait = None;
+        self.warm_rounds = 0;
     }
 
     /// Returns the index and the entry for a call of each partition that this broker leads, or whose acknowledgements
@@ -238,7 +242,9 @@ impl PendingShareRequest {
         }
         if self.wait.is_none() {
             let seen = readable.filter_map(|part| Some((part.own, part.position?))).collect();
-            let (member, broker, timeout) = (self.key.1.clone(), cx.settings.broker_id, until.since(cx.now.instant));
+            let member = self.key.1.clone();
+            let broker = cx.settings.broker_id;
+            let timeout = until.since(cx.now.instant);
             self.wait = Some(cx.call(to_coordinator(&self.key.0, &ShareCall::Wait { member, broker, timeout, seen })));
         }
     }
@@ -272,7 +278,8 @@ impl PendingShareRequest {
     /// Pauses after a failed call, or responds if no time is left for another one.
     fn failed(&mut self, cx: &mut Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
         // A coordinator that cannot renew locks refuses such a call as invalid.
-        let (now, is_gone) = (cx.now.instant, matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::InvalidRequest));
+        let now = cx.now.instant;
+        let is_gone = matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::InvalidRequest);
         self.origin.is_repeat = true;
         if is_gone || now >= self.expires_at {
             let error = if is_gone { ErrorCode::InvalidRecordState } else { ErrorCode::CoordinatorNotAvailable };
@@ -285,7 +292,8 @@ impl PendingShareRequest {
             Some(until) => until.min(now.after(RETRY)),
             None => return self.finish(cx),
         };
-        (self.stage, self.asks_all) = (Stage::Paused(next), true);
+        self.stage = Stage::Paused(next);
+        self.asks_all = true;
         Ok(Resume::Wait)
     }
 
@@ -338,7 +346,8 @@ impl Waiting for PendingShareRequest {
             }
             stage if self.wait == Some(token) => {
                 let is_idle = matches!(stage, Stage::Idle);
-                (self.wait, self.asks_all) = (None, self.waits_until(cx.now.instant).is_some());
+                self.wait = None;
+                self.asks_all = self.waits_until(cx.now.instant).is_some();
                 match read_answer(answer) {
                     _ if !is_idle => Ok(Resume::Wait),
                     Ok(_) => self.go_on(cx),

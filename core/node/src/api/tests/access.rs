@@ -111,7 +111,8 @@ fn a_revoked_permission_takes_effect_on_open_connections() {
 
 fn session_of_another_user() {
     let (mut world, ann) = fixture();
-    let (session, bob) = (open_session(&mut world, ann), world.connect_as(Principal::user("bob")));
+    let session = open_session(&mut world, ann);
+    let bob = world.connect_as(Principal::user("bob"));
     for epoch in [1, 9] {
         let response = world.request(bob, 12, &incremental(session, epoch));
         assert_eq!((response.error_code, results(&response)), (ErrorCode::FetchSessionIdNotFound.code(), vec![]));
@@ -148,7 +149,8 @@ fn sessions_and_cached_responses_belong_to_one_user() {
 fn topic_created_during_a_request() {
     let (mut world, _) = fixture();
     world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, ResourceType::Topic, "*");
-    let (shared, origin) = (world.shared.clone(), Origin::plaintext("L".into(), "127.0.0.1".into()));
+    let shared = world.shared.clone();
+    let origin = Origin::plaintext("L".into(), "127.0.0.1".into());
     let cx = Context {
         now: world.now,
         directory: &shared.directory,

@@ -30,7 +30,8 @@ impl Fixture {
     fn new() -> Self {
         let mut world = World::with_config(1, &[("auto.create.topics.enable", "true")]);
         world.finalize();
-        let (own, connection) = (world.topic("t", 1, &[]), world.connect());
+        let own = world.topic("t", 1, &[]);
+        let connection = world.connect();
         world.request(connection, 9, &produce(-1, "t", &[(0, batch(&["a", "b", "c"]))]));
         Self { public: world.adopt(own), world, own }
     }
@@ -133,7 +134,8 @@ fn a_partition_takes_writes_once_it_has_a_cut_although_the_metadata_are_old() {
 
 #[test]
 fn a_mirror_is_in_no_transaction() {
-    let (mut fixture, refusal) = (Fixture::new(), ErrorCode::PolicyViolation.code());
+    let mut fixture = Fixture::new();
+    let refusal = ErrorCode::PolicyViolation.code();
     let topics = vec![AddPartitionsToTxnTopic::default().with_name(topic_name("t")).with_partitions(vec![0])];
     let added = fixture.ask(3, &AddPartitionsToTxnRequest::default().with_v3_and_below_topics(topics));
     assert_eq!(added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, refusal);

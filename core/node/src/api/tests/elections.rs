@@ -212,7 +212,8 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
     let (mut world, connection, at) = fixture();
     let by_id = |offset| {
         let mut request = fetch("t", &[(1, offset), (2, offset)]);
-        (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);
+        request.topics[0].topic = Default::default();
+        request.topics[0].topic_id = at[1].topic.0;
         request
     };
     world.send(connection, 16, 1, &by_id(0));
@@ -226,7 +227,8 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
     // The fetch stops waiting for the election of partition 1 as soon as partition 2 has records.
     let (mut world, connection, at) = fixture();
     let mut request = fetch("t", &[(1, 0), (2, 0)]);
-    (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);
+    request.topics[0].topic = Default::default();
+    request.topics[0].topic_id = at[1].topic.0;
     world.send(connection, 16, 1, &request);
     assert!(world.receive_bytes(connection).is_none());
     let producer = world.connect();

@@ -16,7 +16,8 @@ const CODE: ErrorCode = ErrorCode::PolicyViolation;
 const ERROR: Action = Action::Error(CODE);
 
 fn fixture() -> (World, Faults, TopicId) {
-    let (mut world, faults) = (World::new(1), Faults::default());
+    let mut world = World::new(1);
+    let faults = Faults::default();
     world.shared.faults.set(faults.clone()).unwrap();
     let id = world.topic("topic", 1, &[]);
     (world, faults, id)
@@ -64,7 +65,8 @@ fn body(key: ApiKey, version: i16, id: TopicId) -> Bytes {
 
 /// Sends a request, and returns its decoded response as text.
 fn exchange(world: &mut World, key: ApiKey, version: i16, body: &[u8]) -> Result<String, String> {
-    let (client, mut frame) = (world.connect(), BytesMut::new());
+    let client = world.connect();
+    let mut frame = BytesMut::new();
     for field in [key as i16, version, 0, 7, -1] {
         frame.put_i16(field);
     }
@@ -90,7 +92,8 @@ fn exchange(world: &mut World, key: ApiKey, version: i16, body: &[u8]) -> Result
 
 #[test]
 fn every_version_of_every_api_responds_with_the_injected_error() {
-    let ((mut world, faults, id), mut wrong) = (fixture(), Vec::new());
+    let (mut world, faults, id) = fixture();
+    let mut wrong = Vec::new();
     for (key, version) in APIS.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version))) {
         let code = match (key, version) {
             // These versions of Produce always get UNSUPPORTED_VERSION, and a fault for a login is refused.
@@ -123,7 +126,8 @@ fn every_version_of_every_api_responds_with_the_injected_error() {
 fn an_error_by_topic_spares_other_topics_and_writes_nothing() {
     for version in [9, 13] {
         let (mut world, faults, id) = fixture();
-        let (mut both, mut other) = (write(), produce(-1, "other", &[(0, batch(&["x"]))]));
+        let mut both = write();
+        let mut other = produce(-1, "other", &[(0, batch(&["x"]))]);
         both.topic_data[0].topic_id = id.0;
         other.topic_data[0].topic_id = world.topic("other", 1, &[]).0;
         both.topic_data.extend(other.topic_data.clone());
@@ -157,7 +161,8 @@ fn an_error_reaches_an_idle_topic_of_a_fetch_session() {
 #[test]
 fn a_delay_keeps_the_order_of_its_connection_and_spares_others() {
     let (mut world, faults, _) = fixture();
-    let (slow, other) = (world.connect(), world.connect());
+    let slow = world.connect();
+    let other = world.connect();
     faults.add(Fault::once(ApiKey::Produce, Action::Delay(Duration::from_millis(500)))).unwrap();
     world.send(slow, 9, 1, &write());
     world.send(slow, 9, 2, &write());
@@ -178,7 +183,9 @@ fn a_delay_keeps_the_order_of_its_connection_and_spares_others() {
 fn only_a_disconnect_after_the_request_leaves_its_record() {
     for (action, written) in [(Action::DisconnectBefore, 0), (Action::DisconnectAfter, 1)] {
         let (mut world, faults, _) = fixture();
-        let (first, second, fault) = (world.connect(), world.connect(), Fault::once(ApiKey::Produce, action));
+        let first = world.connect();
+        let second = world.connect();
+        let fault = Fault::once(ApiKey::Produce, action);
         faults.add(Fault { client: Some("another".to_owned()), ..fault.clone() }).unwrap();
         faults.add(Fault { broker: Some(2), ..fault.clone() }).unwrap();
         faults.add(Fault { client: Some("test".to_owned()), broker: Some(1), ..fault }).unwrap();
@@ -191,7 +198,8 @@ fn only_a_disconnect_after_the_request_leaves_its_record() {
 
 #[test]
 fn a_full_list_forgets_only_used_up_faults() {
-    let (faults, fault) = (Faults::default(), Fault::once(ApiKey::Produce, ERROR));
+    let faults = Faults::default();
+    let fault = Fault::once(ApiKey::Produce, ERROR);
     assert_eq!((0..2_000).find_map(|_| faults.add(fault.clone()).err()), Some(FaultError::Full));
     faults.hit(|_| true).unwrap();
     faults.add(fault).unwrap();

@@ -62,7 +62,8 @@ impl Consumer {
         self.waits = false;
         assert_eq!(response.error_code, ErrorCode::None.code());
         assert!(response.session_id > 0);
-        (self.session, self.epoch) = (response.session_id, self.epoch + 1);
+        self.session = response.session_id;
+        self.epoch = self.epoch + 1;
         Some(self.take(&response))
     }
 
@@ -122,8 +123,8 @@ fn run(seed: u64) {
             9 if !consumer.waits && rng.below(4) == 0 => consumer.renew(),
             10 if !consumer.waits && rng.below(4) == 0 => consumer.connection = world.connect(),
             _ if !consumer.waits => {
-                let (max_bytes, min_bytes) =
-                    ([1, 200, 1 << 20][usize::try_from(rng.below(3)).expect("small")], 1 + 99 * rng.below(2));
+                let max_bytes = [1, 200, 1 << 20][usize::try_from(rng.below(3)).expect("small")];
+                let min_bytes = 1 + 99 * rng.below(2);
                 consumer.send(&mut world, max_bytes, i32::try_from(min_bytes).expect("small"));
             }
             _ => {}

@@ -233,7 +233,8 @@ fn old_fetches_are_served_only_by_the_leader() {
 #[test]
 fn epochs_of_a_fetch_are_compared_at_leader_and_follower() {
     let (mut world, connection, at) = fixture();
-    let (fenced, unknown) = (ErrorCode::FencedLeaderEpoch.code(), ErrorCode::UnknownLeaderEpoch.code());
+    let fenced = ErrorCode::FencedLeaderEpoch.code();
+    let unknown = ErrorCode::UnknownLeaderEpoch.code();
     for (partition, known, error) in [(0, 4, fenced), (0, 6, unknown), (1, 6, fenced), (1, 8, unknown)] {
         let mut request = fetch("t", &[(partition, 0)]);
         request.topics[0].partitions[0].current_leader_epoch = known;

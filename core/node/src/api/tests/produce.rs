@@ -42,7 +42,8 @@ fn only_a_broker_writes_the_registrys_topic_and_only_at_the_offset_that_it_names
     let id = world.shared.directory.image().topic(SCHEMAS).expect("the topic is created").id;
     world.start_replica(TopicPartition::new(id, 0));
     world.run();
-    let (client, broker) = (world.connect(), world.connect_as(Principal::broker()));
+    let client = world.connect();
+    let broker = world.connect_as(Principal::broker());
     let mut write = |connection, at: Offset| {
         let record = BatchBuilder::new(START_WALL, Codec::None).push(Some(b"key"), None);
         let mut bytes = record.build().expect("a batch").to_vec();

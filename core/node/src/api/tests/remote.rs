@@ -29,7 +29,8 @@ pub(super) fn evict(world: &mut World, partition: TopicPartition) {
 fn fixture() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[STORE]);
     world.finalize();
-    let (topic, connection) = (world.topic("t", 3, TIERED), world.connect());
+    let topic = world.topic("t", 3, TIERED);
+    let connection = world.connect();
     let at = |ms| BatchBuilder::new(START_WALL + ms, Codec::None).push(None, Some(b"v")).build().unwrap();
     for ms in [10, 30, 20] {
         world.request(connection, 9, &produce(-1, "t", &[(0, at(ms)), (1, at(ms))]));

@@ -15,7 +15,8 @@ fn fetches_wait_only_between_the_replacement_and_the_end_of_the_undo() {
     let mut world = World::with_config(1, &[STORE]);
     world.finalize();
     world.topic("t", 1, TIERED);
-    let (connection, old) = (world.connect(), Some(TopicId::from_u128(9)));
+    let connection = world.connect();
+    let old = Some(TopicId::from_u128(9));
     world.request(connection, 9, &produce(-1, "t", &[(0, batch(&["a"]))]));
     let own = world.shared.directory.image().topic("t").unwrap().tiering.folder.as_ref().unwrap().path.clone();
     for (folder, replaces, failure, waits) in [

@@ -103,7 +103,8 @@ fn without_an_answer_of_the_registry_nothing_is_written_and_clients_retry() {
 #[test]
 fn a_header_names_the_schema_in_place_of_the_value() {
     let (mut world, connection) = fixture();
-    let (mut batch, guid) = (BatchBuilder::new(START_WALL, Codec::None), [1; 17]);
+    let mut batch = BatchBuilder::new(START_WALL, Codec::None);
+    let guid = [1; 17];
     let headers = [(&b"__value_schema_id"[..], Some(&guid[..]))].into_iter();
     batch.append(START_WALL, &RecordFields { key: None, value: Some(&[0, 0, 0, 0, 1]), headers });
     world.send(connection, VERSION, 1, &produce(-1, "t", &[(0, batch.build().expect("a batch"))]));

@@ -157,7 +157,9 @@ impl Fixture {
             .with_member_id(Some(text(member)))
             .with_share_session_epoch(epoch)
             .with_topics((epoch == 0).then_some(topic).into_iter().collect());
-        (request.max_wait_ms, request.min_bytes, request.max_records) = (500, 1, 100);
+        request.max_wait_ms = 500;
+        request.min_bytes = 1;
+        request.max_records = 100;
         change(&mut request);
         (connection, request)
     }
@@ -222,7 +224,8 @@ impl Fixture {
     }
 
     fn end(&mut self, id: i64, outcome: TransactionOutcome) {
-        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        let producer = Producer { id, epoch: 0 };
+        let flow = TransactionFlow::V1;
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
         let op = PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER };
         self.world.call(TopicPartition::new(self.topic, 0), 1, op);

@@ -12,7 +12,8 @@ use crate::testing::{START_WALL, World, batch, fetch, produce};
 fn fixture(hold: bool) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 3, &[]);
-    let (connection, large) = (world.connect(), batch(&[&"x".repeat(STEP_BYTES)]));
+    let connection = world.connect();
+    let large = batch(&[&"x".repeat(STEP_BYTES)]);
     world.hold = hold;
     world.send(connection, 9, 1, &produce(-1, "t", &[0, 1, 2].map(|partition| (partition, large.clone()))));
     (world, connection)
@@ -54,7 +55,8 @@ fn a_batch_at_a_worker_is_not_overtaken_and_keeps_its_connection_open() {
 #[test]
 fn a_large_fetch_takes_steps_and_returns_every_partition() {
     let (mut world, _) = fixture(false);
-    let (connection, request) = (world.connect(), fetch("t", &[(0, 0), (1, 0), (2, 0)]));
+    let connection = world.connect();
+    let request = fetch("t", &[(0, 0), (1, 0), (2, 0)]);
     let response = world.request(connection, 12, &request);
     let sizes = response.responses[0].partitions.iter().map(|one| one.records.as_ref().unwrap().len() / STEP_BYTES);
     assert_eq!(sizes.collect::<Vec<_>>(), [1; 3]);
@@ -62,7 +64,8 @@ fn a_large_fetch_takes_steps_and_returns_every_partition() {
     world.hold = true;
     world.send(connection, 12, 2, &request);
     assert!(world.receive::<FetchRequest>(connection, 12).is_none());
-    let (now, mut effects) = (world.now, Vec::new());
+    let now = world.now;
+    let mut effects = Vec::new();
     world.connection_mut(connection).step(now, ConnectionEvent::EndFetch, &mut effects);
     assert!(matches!(&effects[..], [ConnectionEffect::Send(frame)] if frame.len() > 3 * STEP_BYTES));
     world.hold = false;
@@ -78,7 +81,9 @@ fn a_wide_fetch_takes_steps_and_misses_no_record_that_comes_between_them() {
     world.topic("t", 520, &[("flush.messages", "1000")]);
     while world.work_once() {}
     world.hold = false;
-    let (producer, consumer, record) = (world.connect(), world.connect(), produce(1, "t", &[(0, batch(&["a"]))]));
+    let producer = world.connect();
+    let consumer = world.connect();
+    let record = produce(1, "t", &[(0, batch(&["a"]))]);
     world.request(producer, 9, &record);
     let wanted: Vec<_> = (0..520).map(|number| (number, i64::from(number == 0))).collect();
     world.take_log();
@@ -93,7 +98,8 @@ fn a_wide_fetch_takes_steps_and_misses_no_record_that_comes_between_them() {
 
     world.hold = true;
     world.send(consumer, 12, 2, &fetch("t", &wanted).with_max_wait_ms(0));
-    let (now, mut effects) = (world.now, Vec::new());
+    let now = world.now;
+    let mut effects = Vec::new();
     world.connection_mut(consumer).step(now, ConnectionEvent::Timer, &mut effects);
     assert!(!effects.iter().any(|effect| matches!(effect, ConnectionEffect::Send(_))), "no deadline ends the steps");
     world.hold = false;

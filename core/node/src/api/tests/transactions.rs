@@ -66,7 +66,8 @@ impl Fixture {
     }
 
     fn end(&mut self, epoch: i16, outcome: TransactionOutcome) {
-        let (producer, flow) = (Producer { id: PRODUCER, epoch }, TransactionFlow::V1);
+        let producer = Producer { id: PRODUCER, epoch };
+        let flow = TransactionFlow::V1;
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
         self.world.call(self.partition, 1, PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
     }
@@ -247,7 +248,8 @@ fn aborted_transactions_count_against_the_size_of_a_response() {
 fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
     let mut fixture = Fixture::new(9);
     fixture.begin(0, 0);
-    let (consumer, committed) = (fixture.world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1));
+    let consumer = fixture.world.connect();
+    let committed = fetch("t", &[(0, 0)]).with_isolation_level(1);
     fixture.world.send(consumer, 12, 1, &committed.clone().with_session_epoch(0).with_max_wait_ms(0));
     let (session, data) = fixture.fetched(consumer).expect("a response");
     assert_eq!((data.high_watermark, data.last_stable_offset, data.records), (1, 0, Some(Bytes::new())));
@@ -280,7 +282,8 @@ fn after_a_restart_a_fetch_reports_no_last_stable_offset_until_it_is_known() {
     fixture.begin(0, 0);
     fixture.end(0, TransactionOutcome::Commit);
     let mut world = fixture.world.reopen(CrashKind::Process, |_| {});
-    let (consumer, request) = (world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0));
+    let consumer = world.connect();
+    let request = fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0);
     // While disk work is held back, the high watermark stays below the marker.
     for (hold, expected) in [(true, -1), (false, 2)] {
         world.hold = hold;

@@ -80,7 +80,8 @@ impl Connection {
         let injector = self.injector.as_ref().filter(|injector| injector.hit.is_none())?;
         let request = self.requests.get(at)?;
         let State::Held(body) = &request.state else { return None };
-        let (key, header) = (request.api.key, &request.header);
+        let key = request.api.key;
+        let header = &request.header;
         let topics = LazyCell::new(|| {
             api::topics_of(&self.shared, &self.state, key, header.api_version, body.clone()).unwrap_or_default()
         });

@@ -151,7 +151,8 @@ impl Login {
         match (std::mem::replace(&mut self.phase, Phase::Failed(Instant::ZERO, None)), content) {
             (Phase::Greeting(_) | Phase::Serving, Content::Handshake(name)) => return self.shake_hands(&name, turn),
             (Phase::Exchanging(mechanism, exchange), Content::Token(token)) => {
-                let (image, origin) = (self.shared.directory.image(), &turn.state.origin);
+                let image = self.shared.directory.image();
+                let origin = &turn.state.origin;
                 let around = LoginContext {
                     now: turn.now.wall,
                     image: &image,
@@ -240,9 +241,11 @@ impl Login {
         }
         self.count(if self.session.is_some() { LoginResult::Renewed } else { LoginResult::Accepted }, turn);
         let answer = self.asked.token(token, session.lifetime_ms());
-        (turn.state.principal, turn.state.session_end) = (session.principal(), session.expiry());
+        turn.state.principal = session.principal();
+        turn.state.session_end = session.expiry();
         self.record(ApiKey::SaslAuthenticate, Decision::LoggedIn { mechanism: mechanism.name() }, turn);
-        (self.session, self.phase) = (Some(session), Phase::Serving);
+        self.session = Some(session);
+        self.phase = Phase::Serving;
         send(answer, turn)
     }
 

@@ -34,8 +34,11 @@ impl Login {
     /// The claimed user is left out of the log, because a client that has mixed up its settings sends its password there.
     fn report(&self, result: LoginResult, reason: &'static str, turn: &mut GateContext<'_>) {
         self.count(result, turn);
-        let (connection, origin) = (turn.state.id.0, &turn.state.origin);
-        let (client, listener, mechanism) = (&*origin.client_host, &*origin.listener, self.mechanism_name());
+        let connection = turn.state.id.0;
+        let origin = &turn.state.origin;
+        let client = &*origin.client_host;
+        let listener = &*origin.listener;
+        let mechanism = self.mechanism_name();
         tracing::info!(connection, client, listener, mechanism, reason, "closing a connection without a valid login");
     }
 

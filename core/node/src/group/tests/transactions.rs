@@ -23,7 +23,8 @@ fn stage(host: &mut Host, offsets: &[(i32, i64)]) {
 }
 
 fn marker(outcome: TransactionOutcome, decided_at: i64) -> GroupRequest {
-    let (flow, decided_at) = (TransactionFlow::V1, Some(decided_at));
+    let flow = TransactionFlow::V1;
+    let decided_at = Some(decided_at);
     GroupRequest::WriteMarker(Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 1, decided_at }, None)
 }
 

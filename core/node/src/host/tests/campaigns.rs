@@ -125,7 +125,8 @@ fn a_replica_that_stops_leaves_the_queue_or_frees_its_permit() {
 #[test]
 fn in_a_cluster_the_sessions_grant_a_freed_permit() {
     let mut broker = Broker::retrying(&["a", "b"]);
-    (broker.host.context.has_peers, broker.now) = (true, at_ms(5_000));
+    broker.host.context.has_peers = true;
+    broker.now = at_ms(5_000);
     broker.step(0, ReplicaEvent::Timer);
     assert!(matches!(broker.host.sent()[..], [Message::Sessions(SessionsEvent::PermitsChanged)]));
 }

@@ -25,7 +25,8 @@ fn decide(world: &World, change: MembershipChange) {
 /// Returns the first gossip datagram that broker 2 sends to this broker. The arguments are the incarnation, data
 /// directory and peer port that broker 2 states in the datagram.
 fn greeting(incarnation: u64, directory: DirectoryId, port: u16) -> GossipInput {
-    let (mut gossip, mut effects) = (Gossip::new(Process { broker: OTHER, start: 1, incarnation }, 0), Vec::new());
+    let mut gossip = Gossip::new(Process { broker: OTHER, start: 1, incarnation }, 0);
+    let mut effects = Vec::new();
     let location = Location { directory, address: PeerAddress { host: "moved".to_owned(), port } };
     let measured = GossipEvent::Measured(Digest { stored_bytes: 77, ..Digest::default() }, Some(location));
     for event in [measured, GossipEvent::SessionUp(BROKER), GossipEvent::Brokers([BROKER].into())] {
@@ -39,9 +40,11 @@ fn greeting(incarnation: u64, directory: DirectoryId, port: u16) -> GossipInput 
 fn gossip_runs_while_a_finalized_cluster_has_another_broker() {
     let mut world = World::new(1);
     world.neighbour(2, None);
-    let (directory, now) = (Arc::clone(&world.shared.directory), Instant::ZERO);
+    let directory = Arc::clone(&world.shared.directory);
+    let now = Instant::ZERO;
     let disk = directory.image().broker(OTHER).expect("it is registered").directory;
-    let (mut host, mut gossip) = (Recorder::new(&world), HostedGossip::new());
+    let mut host = Recorder::new(&world);
+    let mut gossip = HostedGossip::new();
     gossip.session_changed(now, OTHER, true, &mut host);
     gossip.step(now, greeting(5, disk, 1), &mut host);
     assert_eq!((directory.observed().gossip(BROKER), directory.observed().gossip(OTHER)), (None, None));

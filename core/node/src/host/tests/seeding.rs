@@ -25,7 +25,8 @@ fn check_seeding(is_adopted: bool, is_promoted: bool) {
     if is_promoted {
         world.change(millrace_metadata::Command::Adoption(AdoptionCommand::Promote(vec![topic], Promotion::Forced)));
     }
-    let (host, me) = (Recorder::new(&world), world.storage.me().key);
+    let host = Recorder::new(&world);
+    let me = world.storage.me().key;
     let tier = Arc::new(TierSettings {
         folder: 1,
         path: "c/t/".to_owned(),
@@ -39,8 +40,8 @@ fn check_seeding(is_adopted: bool, is_promoted: bool) {
     });
     let is_seeded = |is_older, epoch, keys: &[ReplicaKey]| {
         let config = LogConfig { tier: Some(Arc::clone(&tier)), ..LogConfig::default() };
-        let (voters, mut remembered) =
-            (keys.iter().map(|key| Voter { key: *key, role: VoterRole::Data }).collect(), StoredHardState::default());
+        let voters = keys.iter().map(|key| Voter { key: *key, role: VoterRole::Data }).collect();
+        let mut remembered = StoredHardState::default();
         remembered.hard_state.epoch = epoch;
         let log = LogToOpen { partition: TopicPartition::new(topic, 0), config, voters, remembered };
         Seeding::default().admit(log, is_older, &world.shared.directory.image(), &host).is_none()

@@ -31,7 +31,8 @@ fn retired() -> SupervisorEvent {
 /// Sets up a supervisor that runs `count` replicas.
 fn running(count: i32) -> (World, Supervisor, Recorder) {
     let world = World::new(1);
-    let (mut supervisor, mut host) = (Supervisor::default(), Recorder::new(&world));
+    let mut supervisor = Supervisor::default();
+    let mut host = Recorder::new(&world);
     (0..count).for_each(|number| supervisor.handle(partition(number), start(&world, number), &mut host));
     host.sent();
     (world, supervisor, host)

@@ -56,7 +56,8 @@ fn directory(id: i32) -> DirectoryId {
 }
 
 fn core(process: Proposer, role: BrokerRole, level: u16, journal: &[Bytes]) -> MetadataCore {
-    let (id, incarnation) = (process.broker.0, process.incarnation);
+    let id = process.broker.0;
+    let incarnation = process.incarnation;
     let member = Member { host: "h".to_owned(), port: 1 };
     let mut options = options(u128::try_from(id).unwrap() << 64 | u128::from(incarnation), incarnation);
     options.broker.id = BrokerId(id);

@@ -103,7 +103,8 @@ fn a_fetch_reads_at_most_a_window_but_at_least_a_batch() {
 fn a_fetch_over_the_quota_is_empty_and_keeps_its_session() {
     let (mut world, greedy) = fixture(&[20_000]);
     world.limit_client(&[(ConsumerByteRate, 1_000.0)]);
-    let (old, new) = (world.connect(), world.connect());
+    let old = world.connect();
+    let new = world.connect();
     let in_session = |id, epoch, offset| fetch("t", &[(0, offset)]).with_session_id(id).with_session_epoch(epoch);
     let session = world.request(old, 12, &in_session(0, 0, 1).with_max_wait_ms(0)).session_id;
     let wait = world.request(greedy, 12, &fetch("t", &[(0, 0)])).throttle_time_ms;
@@ -121,7 +122,8 @@ fn a_fetch_over_the_quota_is_empty_and_keeps_its_session() {
 pub(super) fn a_fetch_that_has_waited_gets_records() {
     let (mut world, greedy) = fixture(&[20_000]);
     world.limit_client(&[(ConsumerByteRate, 1_000.0)]);
-    let (late, request) = (world.connect(), fetch("t", &[(0, 0)]));
+    let late = world.connect();
+    let request = fetch("t", &[(0, 0)]);
     world.request(greedy, 12, &request);
     let wait = world.request(late, 12, &request).throttle_time_ms;
     wait_out(&mut world, late, wait);
@@ -136,10 +138,12 @@ fn thread_time_mutes_every_connection_of_the_client() {
     world.limit_client(&[(RequestPercentage, 1.0)]);
     assert_eq!(world.request(connection, 9, &request).throttle_time_ms, 0);
     assert!(world.connection(connection).is_timed());
-    let (now, mut effects) = (world.now, Vec::new());
+    let now = world.now;
+    let mut effects = Vec::new();
     world.connection_mut(connection).step(now, ConnectionEvent::Worked(Duration::from_millis(103)), &mut effects);
     assert!(effects.is_empty());
-    let (new, old) = (world.connect(), world.connect());
+    let new = world.connect();
+    let old = world.connect();
     assert_eq!(world.request(new, 9, &request).throttle_time_ms, 300);
     assert_eq!(world.request(old, 1, &request).throttle_time_ms, 0, "version 1 does not have the field");
     wait_out(&mut world, old, 300);

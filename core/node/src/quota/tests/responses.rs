@@ -33,7 +33,8 @@ fn response(world: &World, key: ApiKey, version: i16, bits: &[u8]) -> Option<Fra
     }
     let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
     let mut connection = Connection::new(ConnectionId(1), origin, Arc::clone(&world.shared));
-    let (mut events, mut effects) = (vec![ConnectionEvent::Frame(frame.freeze())], Vec::new());
+    let mut events = vec![ConnectionEvent::Frame(frame.freeze())];
+    let mut effects = Vec::new();
     while let Some(event) = events.pop() {
         let now = if matches!(event, ConnectionEvent::Timer) { at_ms(u32::MAX.into()) } else { at_ms(0) };
         connection.step(now, event, &mut effects);

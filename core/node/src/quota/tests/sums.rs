@@ -120,7 +120,8 @@ fn an_address_over_its_rate_is_closed_and_not_counted() {
     let world = World::with_config(1, &[("max.connection.creation.rate", "2")]);
     world.set_quotas(entity("", "", "*"), &[(QuotaKey::ConnectionCreationRate, 1.0)]);
     let admit = |now, address: &str| world.shared.quotas.admit(at(now), address.parse::<IpAddr>().unwrap());
-    let (at_once, second) = (Admission::Serve(Duration::ZERO), Duration::from_secs(1));
+    let at_once = Admission::Serve(Duration::ZERO);
+    let second = Duration::from_secs(1);
     assert!((0..10).all(|_| admit(0, "10.0.0.1") == at_once));
     assert!((0..100).all(|_| admit(0, "::ffff:10.0.0.1") == Admission::Close(second)));
     assert!((0..10).all(|_| admit(0, "10.0.0.2") == at_once));

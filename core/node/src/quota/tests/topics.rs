@@ -51,7 +51,9 @@ fn create(world: &mut World, version: i16, request: &CreateTopicsRequest) -> (Ve
 
 #[test]
 pub(super) fn topics_over_the_quota_are_refused() {
-    let (mut world, ok, over) = (fixture(), ErrorCode::None, ThrottlingQuotaExceeded);
+    let mut world = fixture();
+    let ok = ErrorCode::None;
+    let over = ThrottlingQuotaExceeded;
     let request = creation(&[("a", 8, 1), ("b", 8, 1), ("c", 1, 1)]);
     assert_eq!(create(&mut world, 6, &request), (vec![ok, ok, over], 5_000));
     assert_eq!(create(&mut world, 7, &request), (vec![TopicAlreadyExists, TopicAlreadyExists, over], 5_000));
@@ -64,7 +66,8 @@ pub(super) fn topics_over_the_quota_are_refused() {
     let metadata = MetadataRequest::default().with_topics(Some(unknown));
     assert_eq!(call(&mut world, 9, &metadata).topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert_eq!(world.shared.directory.image().partition_count(), 16);
-    let (old_grow, old_delete) = (call(&mut world, 2, &grow), call(&mut world, 4, &delete));
+    let old_grow = call(&mut world, 2, &grow);
+    let old_delete = call(&mut world, 4, &delete);
     assert_eq!((old_grow.results[0].error_code, old_grow.throttle_time_ms), (0, 7_000));
     assert_eq!((old_delete.responses[0].error_code, old_delete.throttle_time_ms), (0, 15_000));
     assert_eq!(create(&mut world, 5, &creation(&[("c", 1, 1)])), (vec![ok], 16_000));

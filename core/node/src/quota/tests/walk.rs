@@ -30,12 +30,15 @@ fn serve(throttle: &mut Throttle, quotas: &Quotas, now: Instant, key: ApiKey, ba
 }
 
 fn walk(seed: u64) {
-    let (world, mut rng) = (World::new(seed), SeededRng::congruential(seed));
+    let world = World::new(seed);
+    let mut rng = SeededRng::congruential(seed);
     world.limit_client(&[QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate].map(|key| (key, QUOTA as f64)));
     let key = if seed.is_multiple_of(2) { ApiKey::Produce } else { ApiKey::Fetch };
-    let (count, largest) = (1 + rng.below(8), [2_000, 50_000, 300_000][seed as usize / 2 % 3]);
+    let count = 1 + rng.below(8);
+    let largest = [2_000, 50_000, 300_000][seed as usize / 2 % 3];
     let mut connections: Vec<_> = (0..count).map(|_| (Instant::ZERO, Throttle::default(), 0)).collect();
-    let (quotas, mut total) = (&world.shared.quotas, 0);
+    let quotas = &world.shared.quotas;
+    let mut total = 0;
     loop {
         let (next, throttle, served) = connections.iter_mut().min_by_key(|(next, ..)| *next).unwrap();
         let now = *next;
@@ -45,7 +48,8 @@ fn walk(seed: u64) {
         throttle.wake(quotas, now);
         if !throttle.is_muted() {
             let bytes = serve(throttle, quotas, now, key, 1 + rng.below(largest) as usize) as u64;
-            (total, *served) = (total + bytes, *served + bytes);
+            total = total + bytes;
+            *served = *served + bytes;
         }
         *next = if throttle.is_muted() { throttle.deadline() } else { now.after(Duration::from_millis(rng.below(20))) };
         // Besides the quota, there is the first burst, and one request of each connection that it has yet to wait for.
@@ -64,7 +68,10 @@ pub(super) fn many_connections_get_the_quota_and_no_more() {
 #[test]
 pub(super) fn a_greedy_client_bursts_only_once() {
     for key in [ApiKey::Produce, ApiKey::Fetch] {
-        let (world, mut throttle, mut now, mut seconds) = (World::new(1), Throttle::default(), Instant::ZERO, [0; 100]);
+        let world = World::new(1);
+        let mut throttle = Throttle::default();
+        let mut now = Instant::ZERO;
+        let mut seconds = [0; 100];
         world.limit_client(&[QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate].map(|key| (key, QUOTA as f64)));
         while let Some(sum) = seconds.get_mut(now.since(Instant::ZERO).as_secs() as usize) {
             throttle.wake(&world.shared.quotas, now);

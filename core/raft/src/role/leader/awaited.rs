@@ -53,7 +53,8 @@ impl FetchedOffsets {
     }
 
     pub(super) fn fetched(&mut self, key: ReplicaKey, request: &FetchRequest, state: &State) {
-        let (member, offset) = (self.0.entry(key).or_default(), request.position.offset);
+        let member = self.0.entry(key).or_default();
+        let offset = request.position.offset;
         if member.offset != Some(offset) {
             let copies_to = if member.is_copying() && member.offset.is_some() { member.copies_to } else { 0 };
             *member = Member { offset: Some(offset), copies_to, ..Member::default() };

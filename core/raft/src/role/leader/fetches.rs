@@ -194,7 +194,8 @@ impl Leader {
         body: FetchBody,
         state: &State,
     ) -> FetchResponse {
-        let (commit, unanimous) = (self.commit_for(follower.key, request, state), self.was_elected_by(follower));
+        let commit = self.commit_for(follower.key, request, state);
+        let unanimous = self.was_elected_by(follower);
         FetchResponse { commit, unanimous, ..state.response(Some(state.key()), follower, request, body) }
     }
 }

@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_rise_waits_only_if_it_follows_another_closely() {
-        let (mut news, at) = (WatermarkUpdate::new(0), |millis: u64| Instant::from_micros(millis * 1_000));
+        let mut news = WatermarkUpdate::new(0);
+        let at = |millis: u64| Instant::from_micros(millis * 1_000);
         let mut settle = |millis, high_watermark| {
             news.settle(at(millis), high_watermark, Duration::from_millis(100));
             news.is_held().then(|| news.deadline())

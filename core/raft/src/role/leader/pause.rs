@@ -92,7 +92,8 @@ impl Leader {
         if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
             self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
         }
-        let (until, has_outsider) = (|| now.after(state.proving_time()), self.progress.len() >= self.in_sync.len());
+        let until = || now.after(state.proving_time());
+        let has_outsider = self.progress.len() >= self.in_sync.len();
         if let Some(commit) = self.commit.filter(|_| has_outsider) {
             let goal = (commit, until());
             for (_, progress) in self.progress.iter_mut() {

@@ -58,7 +58,8 @@ impl Leader {
             if self.probes.confirmed == self.probes.sent {
                 self.probes = Probes { sent: self.probes.sent + 1, is_wanted: false, send_at: now, ..self.probes };
             }
-            let (number, members) = (self.probes.sent, state.configuration());
+            let number = self.probes.sent;
+            let members = state.configuration();
             let has_answered = |key: &ReplicaKey| {
                 *key == state.key() || self.progress.get(key).is_some_and(|one| one.probed() == number && counts(one))
             };

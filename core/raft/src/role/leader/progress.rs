@@ -198,7 +198,8 @@ impl Progress {
             self.matched = self.matched.max(Some(acknowledged.offset));
         }
         if let Some(request) = &mut self.request {
-            (request.acknowledged, request.recovering) = (acknowledged, is_recovering);
+            request.acknowledged = acknowledged;
+            request.recovering = is_recovering;
         }
     }
 

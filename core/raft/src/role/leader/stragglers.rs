@@ -75,7 +75,8 @@ impl Trailing {
             }
             if matched >= Some(offset) {
                 self.is_overdue &= waited > allowance;
-                (self.awaited, self.excess) = (None, if self.is_straggler { Duration::ZERO } else { excess });
+                self.awaited = None;
+                self.excess = if self.is_straggler { Duration::ZERO } else { excess };
             }
         }
         self.is_straggler &= now < self.returns_at;
@@ -126,7 +127,8 @@ impl Leader {
         let held = state.configuration().data_voters().filter_map(|key| self.match_of(key, state));
         let by_enough = if is_behind { nth_largest(held, replicas_needed(state)) } else { None };
         for (key, progress) in self.progress.iter_mut() {
-            let (matched, trailing) = (progress.matched(), &mut progress.trailing);
+            let matched = progress.matched();
+            let trailing = &mut progress.trailing;
             trailing.settle(now, matched, || MIN_ALLOWANCE + 2 * state.speed(*key).distance + 4 * state.usual_flush());
             if !state.sessions.is_up(*key) || !(trailing.trails() || self.in_sync.is_full(*key)) {
                 trailing.awaited = None;

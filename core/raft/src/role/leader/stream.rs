@@ -100,7 +100,8 @@ impl Stream {
         if self.kind == Kind::Live {
             self.serving = None;
         } else if is_backlog_left(offsets.end, upto) {
-            (self.serving, self.kind) = (None, Kind::Backlog);
+            self.serving = None;
+            self.kind = Kind::Backlog;
         }
         self.unmarked += bytes + OVERHEAD;
         if self.unmarked >= window / MAX_WINDOW_STEPS {

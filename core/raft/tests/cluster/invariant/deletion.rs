@@ -10,7 +10,8 @@ pub(super) fn check(world: &mut World, at: usize, status: &Status) -> Checked {
     let Some(raft) = world.hosts[at].raft.as_ref() else { return Ok(()) };
     let before = world.ghost.deleted.range(..status.epoch).map(|(_, start)| *start).max().unwrap_or(0);
     if raft.latest().is_some() && status.log_start < before {
-        let (key, start) = (world.hosts[at].key, status.log_start);
+        let key = world.hosts[at].key;
+        let start = status.log_start;
         return Err(format!("{key} leads from {start} on, and what is below {before} was deleted"));
     }
     let deleted = raft.deleted_everywhere().unwrap_or(0);

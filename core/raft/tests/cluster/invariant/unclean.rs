@@ -10,7 +10,8 @@ use crate::world::World;
 /// Remembers each vote granted in a step, and whether the voter was recovering. This reads the voter's actual state,
 /// since a mutation may falsify the flag in the message.
 pub(super) fn note_votes(ghost: &mut Ghost, raft: &Raft, out: &[Effect]) {
-    let (me, status) = (raft.me().key, raft.status());
+    let me = raft.me().key;
+    let status = raft.status();
     if status.role == RoleKind::Candidate {
         ghost.votes.entry((me, status.epoch)).or_default().insert(me, status.recovering);
     }

@@ -7,7 +7,8 @@ use super::Checked;
 use crate::world::World;
 
 pub(super) fn check(world: &World, at: usize, status: &Status) -> Checked {
-    let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
+    let high_watermark = status.high_watermark;
+    let start = status.epoch_start.unwrap_or(0);
     if status.commit.unwrap_or(0).max(start) < high_watermark {
         return Err(format!("high watermark {high_watermark} above {:?}", status.commit));
     }

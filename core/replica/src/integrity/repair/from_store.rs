@@ -49,7 +49,8 @@ impl IntegrityTasks {
             RepairAnswer::Unavailable => None,
             RepairAnswer::Lacks(upto) => Some(upto),
             RepairAnswer::Found { records, compared, purged, copied_at } => {
-                let (compared, removals) = (compared.max(purged), copied_at.unsigned_abs());
+                let compared = compared.max(purged);
+                let removals = copied_at.unsigned_abs();
                 let source =
                     RepairSource { replica: None, compacted: Compacted { cleaned: 0, compared, purged, removals } };
                 let fits =

@@ -25,7 +25,8 @@ impl Cluster {
 
     /// Ends every fault.
     pub fn heal(&mut self) {
-        (self.loss, self.delay) = (0, 1);
+        self.loss = 0;
+        self.delay = 1;
         self.lost.clear();
         self.blocked.clear();
         for at in 0..self.nodes.len() {

@@ -10,7 +10,8 @@ fn offsets(cluster: &Cluster, at: usize) -> Vec<Offset> {
 
 #[test]
 fn batches_keep_their_offsets_and_bytes_across_gaps_of_any_size() {
-    let (mut cluster, far) = (mirror(3), 5 << 31);
+    let mut cluster = mirror(3);
+    let far = 5 << 31;
     let large = batch(&[&"larger than a segment".repeat(500)]);
     let placed = [(2, sequenced(7, 1, 40, &["a", "b"])), (9, large), (far, sequenced(7, 4, 9, &["c"]))];
     assert_eq!(copy_with(&mut cluster, &placed, |copy| copy.upto += 3), Ok(0));
@@ -26,7 +27,8 @@ fn batches_keep_their_offsets_and_bytes_across_gaps_of_any_size() {
 
 #[test]
 pub(super) fn a_mirror_takes_only_copies_that_continue_its_log() {
-    let (mut cluster, placed) = (mirror(1), [(5, batch(&["a", "b"]))]);
+    let mut cluster = mirror(1);
+    let placed = [(5, batch(&["a", "b"]))];
     assert_eq!(copy_with(&mut cluster, &placed, |copy| copy.at = 5), Err(ErrorCode::OffsetOutOfRange));
     assert_eq!(copy_with(&mut cluster, &placed, |copy| copy.leader_epoch -= 1), Err(ErrorCode::NotLeaderOrFollower));
     copy_with(&mut cluster, &placed, |copy| copy.batches.truncate(70)).unwrap_err();
@@ -44,7 +46,8 @@ pub(super) fn a_mirror_takes_only_copies_that_continue_its_log() {
 
 #[test]
 fn the_log_start_follows_the_sources_up_to_the_high_watermark() {
-    let (mut cluster, start) = (mirror(3), 100 << 31);
+    let mut cluster = mirror(3);
+    let start = 100 << 31;
     let to_start = |copy: &mut SourceBatches| (copy.upto, copy.source_start) = (start, start);
     assert_eq!(copy_with(&mut cluster, &[], to_start), Err(ErrorCode::ThrottlingQuotaExceeded));
     cluster.work(0);
@@ -61,7 +64,8 @@ fn the_log_start_follows_the_sources_up_to_the_high_watermark() {
 #[test]
 fn a_transaction_whose_marker_the_source_has_deleted_holds_nothing_back() {
     for (start, left_open) in [(9, 0), (3, 1)] {
-        let (mut cluster, next) = (mirror(3), [(start, batch(&["a"]))]);
+        let mut cluster = mirror(3);
+        let next = [(start, batch(&["a"]))];
         copy(&mut cluster, &[(0, transactional(7)), (1, transactional(8))]).unwrap();
         let deleted = |copy: &mut SourceBatches| copy.source_start = start;
         assert_eq!(copy_with(&mut cluster, &next, deleted), Err(ErrorCode::OffsetNotAvailable));

@@ -21,7 +21,9 @@ fn tombstones_below_the_cut_stay_too_if_a_transaction_was_carried() {
 }
 
 fn purges_with_link(carried: &[i64], upto: i64) {
-    let (delete_retention_ms, backoff, min_dirty_ratio) = (100, Duration::from_millis(100), 0.0);
+    let delete_retention_ms = 100;
+    let backoff = Duration::from_millis(100);
+    let min_dirty_ratio = 0.0;
     let compaction = CompactionConfig { delete_retention_ms, backoff, min_dirty_ratio, ..CompactionConfig::default() };
     let log = LogConfig { compaction: Some(compaction), segment_ms: 100, carried: Some(carried.into()), ..config() };
     let mut cluster = Cluster::new(1, 3, log, 1).mirror();

@@ -56,7 +56,8 @@ pub(super) fn a_load_begins_again_when_unread_tombstones_are_removed() {
     store.configure(small_segments());
     let Some(Work::Job(_, load)) = store.cluster.nodes[0].storage.work.pop_back() else { panic!("no load") };
     assert_eq!(load.name(), "load keys");
-    let (with_value, backoff) = (load.run(), Duration::from_millis(10));
+    let with_value = load.run();
+    let backoff = Duration::from_millis(10);
     let compaction = CompactionConfig { delete_retention_ms: 100, map_bytes: 1 << 14, backoff, ..Default::default() };
     store.configure(LogConfig { compaction: Some(compaction), ..small_segments() });
     store.cluster.run(1_000);
@@ -72,7 +73,8 @@ pub(super) fn an_earlier_transaction_is_awaited_and_its_abort_respected() {
     let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).unwrap();
     let token = Some(store.cluster.view(0).verification_token(TransactionFlow::V1));
     let op = PartitionOp::Produce { batches, token, at: None, acks: Acks::All, deadline: Instant::NEVER };
-    let (open, list) = (store.cluster.call(0, op), store.send_list());
+    let open = store.cluster.call(0, op);
+    let list = store.send_list();
     assert_eq!(store.outcome(open), "at 1");
     store.expect_silence(1_000);
     store.cluster.call(0, abort(2));
@@ -131,7 +133,8 @@ pub(super) fn keys_within_the_limit_load_whatever_their_history() {
         (0..count).for_each(|at| store.write(&format!("k{at}={value}"), &format!("at {}", 2 + at)));
         (0..count).for_each(|at| store.write(&format!("k{at}"), &format!("at {}", 2 + count + at)));
         store.write("k9=1", &format!("at {}", 2 + 2 * count));
-        let (keys, bytes) = (store.list(), store.cluster.view(0).key_bytes());
+        let keys = store.list();
+        let bytes = store.cluster.view(0).key_bytes();
         store.configure(config(0));
         store.configure(config(1_000));
         assert_eq!((store.list(), store.cluster.view(0).key_bytes()), (keys, bytes));
@@ -142,7 +145,8 @@ pub(super) fn keys_within_the_limit_load_whatever_their_history() {
 #[test]
 fn a_replica_that_had_too_many_keys_loads_them_again_as_the_leader() {
     let mut store = KvStore::new(3);
-    let (leader, follower) = (store.at, (store.at + 1) % 3);
+    let leader = store.at;
+    let follower = (store.at + 1) % 3;
     store.write("a=1, b=1", "at 0");
     store.at = follower;
     store.configure(config(100));

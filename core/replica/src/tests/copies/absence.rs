@@ -102,8 +102,10 @@ fn a_delayed_response_does_not_skip_a_removed_tombstone() {
     let mut copies = Copies::new(1, 0);
     let (leader, _, slow) = copies.roles();
     copies.put("k", Some("old"));
-    let (send_budget, instance) = (copies.cluster.send_budget(leader), copies.cluster.nodes[slow].storage.me());
-    let (broker, last_frame) = (instance.key.broker, copies.cluster.now.instant);
+    let send_budget = copies.cluster.send_budget(leader);
+    let instance = copies.cluster.nodes[slow].storage.me();
+    let broker = instance.key.broker;
+    let last_frame = copies.cluster.now.instant;
     copies.cluster.run(10);
     send_budget.set_queued(broker, 1 << 30);
     copies.cluster.step(leader, ReplicaEvent::SessionDown { broker, last_frame });

@@ -26,7 +26,8 @@ fn end(copies: &Copies, at: usize) -> Offset {
 
 /// Runs until the replica `at` has appended one more response.
 fn advance(copies: &mut Copies, at: usize) {
-    let (view, before) = (copies.cluster.view(at), end(copies, at));
+    let view = copies.cluster.view(at);
+    let before = end(copies, at);
     copies.cluster.run_until("the copy moves", |_| view.log.log_end() != before);
     assert!(view.log.log_end() > before, "the copy begins again after offset {before}");
 }

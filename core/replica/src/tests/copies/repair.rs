@@ -14,7 +14,8 @@ const TOMBSTONE: Offset = 10;
 impl Copies {
     /// Corrupts the first batch of the segment that holds `offset` on the replica `at`.
     pub(super) fn corrupt(&self, at: usize, offset: Offset) {
-        let (disk, dir) = (&self.cluster.nodes[at].storage.disk, dir(&self.cluster));
+        let disk = &self.cluster.nodes[at].storage.disk;
+        let dir = dir(&self.cluster);
         let base = bases(disk, &dir).into_iter().rfind(|base| *base <= offset).expect("a segment");
         disk.flip_bit(&log_file(&dir, base), 30, 1).expect("there");
     }

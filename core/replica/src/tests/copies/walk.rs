@@ -57,7 +57,8 @@ impl Walk {
 
     fn step(&mut self) {
         self.steps += 1;
-        let (at, choice) = (self.roll(3), self.roll(100));
+        let at = self.roll(3);
+        let choice = self.roll(100);
         let cluster = &mut self.copies.cluster;
         // Corruption is repaired before anything else fails, so that every record always has an intact copy.
         let is_calm = self.hurt.is_none();
@@ -152,7 +153,8 @@ impl Walk {
         for _ in 0..100 {
             self.copies.cluster.run(200);
             self.end_transactions();
-            let (cluster, repairs) = (&self.copies.cluster, self.copies.repairs());
+            let cluster = &self.copies.cluster;
+            let repairs = self.copies.repairs();
             self.hurt.take_if(|(_, before)| repairs > *before);
             let is_stable = |at| cluster.view(at).log.last_stable_offset() == cluster.view(at).log.log_end();
             if self.check() == 3 && cluster.agree() && (0..3).all(is_stable) {
@@ -180,7 +182,8 @@ fn the_walks_notice_a_follower_that_keeps_its_log() {
 #[allow(clippy::disallowed_methods, reason = "the environment only selects the seeds")]
 fn walks() {
     let walks = std::env::var("MILLRACE_WALKS").map_or(4, |walks| walks.parse().expect("a number"));
-    let (mut resets, mut repairs) = (0, 0);
+    let mut resets = 0;
+    let mut repairs = 0;
     let first = std::env::var("MILLRACE_FIRST_WALK").map_or(0, |first| first.parse().expect("a number"));
     // One walk in a few sees a copy, and any change of the replicas' timing decides anew which.
     for seed in first..first + 10 * walks {

@@ -17,7 +17,8 @@ fn the_loss_of_all_records_is_reported_until_their_objects_are_deleted() {
         stage.write("lost", 5);
         (1..3).for_each(|step| stage.cluster.crash((survivor + step) % 3, CrashKind::Power));
         wait_out(&mut stage.cluster);
-        let (me, before) = (broker(&stage.cluster, survivor), stage.store.objects.clone());
+        let me = broker(&stage.cluster, survivor);
+        let before = stage.store.objects.clone();
         force(&mut stage.cluster, survivor, &[me]).expect("forced");
         stage.settle();
         stage.write("new", 10);

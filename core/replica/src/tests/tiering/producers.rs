@@ -24,7 +24,8 @@ fn lose_snapshots(disk: &SimDisk) {
 /// Asks the leader to hand over to `at`, and returns the leader afterwards.
 fn offer_leadership(stage: &mut Stage, at: usize) -> usize {
     stage.settle();
-    let (leader, to) = (stage.leader(), stage.cluster.replica(at).consensus().me().key);
+    let leader = stage.leader();
+    let to = stage.cluster.replica(at).consensus().me().key;
     stage.cluster.step(leader, crate::ReplicaEvent::Transfer { to });
     stage.settle();
     stage.leader()

@@ -14,7 +14,8 @@ use crate::tests::transactions::{abort, answer, begin};
 use crate::{ReplicaEvent, UnfinishedJobs};
 
 fn with_queues(is_tiered: bool, max_bytes: u64) -> LogConfig {
-    let (queues, base) = (QueueConfig { names: vec!["a".into(), "b".into()], max_bytes }, config(settings()));
+    let queues = QueueConfig { names: vec!["a".into(), "b".into()], max_bytes };
+    let base = config(settings());
     LogConfig { queues: Some(Arc::new(queues)), tier: base.tier.clone().filter(|_| is_tiered), ..base }
 }
 

@@ -98,7 +98,8 @@ fn a_corrupt_range_at_the_end_waits_for_the_store_and_is_repaired() {
 #[test]
 fn only_the_batch_that_the_store_lacks_too_is_given_up() {
     let (mut stage, _) = uploaded(1);
-    let (mut values, lost) = (stage.cluster.values(0), place().data(stage.objects()[2].0.name));
+    let mut values = stage.cluster.values(0);
+    let lost = place().data(stage.objects()[2].0.name);
     stage.store.objects.remove(&lost);
     (1..4).for_each(|batch| flip(&stage, batch * BATCH + 100));
     allow_giving_up(&mut stage);

@@ -69,7 +69,8 @@ impl Stage {
 
     pub(super) fn configure(&mut self, config: &LogConfig) {
         for at in 0..3 {
-            let (log, replication) = (Box::new(config.clone()), Replication::default());
+            let log = Box::new(config.clone());
+            let replication = Replication::default();
             self.cluster.step(at, ReplicaEvent::Configure { log, replication });
         }
     }
@@ -110,7 +111,8 @@ impl Stage {
 
     /// The objects of the greatest manifest, each with its footer and its batches. All must exist and be intact.
     pub(super) fn objects(&self) -> Vec<(Entry, Footer, Vec<u8>)> {
-        let (manifest, data) = (self.manifest().1, |name| &self.store.objects[&place().data(name)]);
+        let manifest = self.manifest().1;
+        let data = |name| &self.store.objects[&place().data(name)];
         let paged = manifest.pages.iter().flat_map(|page| page.decode(data(page.name)).expect("a page"));
         let object = |entry: Entry| {
             let part = |range: std::ops::Range<u64>| &data(entry.name)[range.start as usize..range.end as usize];

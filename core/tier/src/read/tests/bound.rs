@@ -7,7 +7,8 @@ use super::fixture::{Fixture, batch};
 #[test]
 fn a_hundred_partitions_advance_together_in_any_cache() {
     for capacity in [5_000, 20_000, 200_000, 2_000_000] {
-        let (mut fixture, mut positions) = (Fixture::new(capacity, 16), [0; 100]);
+        let mut fixture = Fixture::new(capacity, 16);
+        let mut positions = [0; 100];
         while !positions.contains(&16) {
             let before = positions;
             for (topic, position) in (0..).zip(&mut positions) {
@@ -40,26 +41,31 @@ fn a_response_holds_its_room_until_it_is_dropped() {
 
 #[test]
 fn a_consumer_that_holds_its_responses_starves_no_other() {
-    let (mut fixture, mut held) = (Fixture::new(100_000, 16), Vec::new());
+    let mut fixture = Fixture::new(100_000, 16);
+    let mut held = Vec::new();
     for topic in (0..100).cycle().take(1_000) {
         fixture.topic = topic;
         held.extend(fixture.read_cached(0).ok());
         fixture.download();
     }
     assert!(!held.is_empty());
-    (fixture.consumer, fixture.topic) = (1, 100);
+    fixture.consumer = 1;
+    fixture.topic = 100;
     (0..16).for_each(|offset| assert!(fixture.read(offset, 1).is_ok(), "offset {offset}"));
 }
 
 #[test]
 fn an_owner_with_many_such_consumers_starves_no_other() {
-    let (mut fixture, mut held) = (Fixture::new(100_000, 16), Vec::new());
+    let mut fixture = Fixture::new(100_000, 16);
+    let mut held = Vec::new();
     for consumer in 0..100 {
-        (fixture.consumer, fixture.topic) = (consumer, consumer.into());
+        fixture.consumer = consumer;
+        fixture.topic = consumer.into();
         held.extend(fixture.read(0, usize::MAX).ok());
     }
     assert!((10..20).contains(&held.len()), "{}", held.len());
-    (fixture.consumer, fixture.topic) = (1_000, 100);
+    fixture.consumer = 1_000;
+    fixture.topic = 100;
     (0..16).for_each(|offset| assert!(fixture.read(offset, 1).is_ok(), "offset {offset}"));
 }
 
@@ -93,7 +99,8 @@ fn a_block_larger_than_the_cache_names_the_key() {
 
 #[test]
 fn requests_share_a_download_and_each_is_woken_once() {
-    let (mut fixture, (wake, woken)) = (Fixture::new(1 << 20, 8), sync_channel(8));
+    let mut fixture = Fixture::new(1 << 20, 8);
+    let (wake, woken) = sync_channel(8);
     let awaited = [fixture.read_cached(0).unwrap_err().awaited.unwrap()];
     for waiter in [1, 2, 1] {
         let wake = wake.clone();
@@ -107,7 +114,9 @@ fn requests_share_a_download_and_each_is_woken_once() {
 
 #[test]
 fn a_sequential_consumer_rarely_waits_and_nothing_is_downloaded_twice() {
-    let (mut fixture, mut next, mut waits) = (Fixture::new(1 << 20, 2_000), 0, 0);
+    let mut fixture = Fixture::new(1 << 20, 2_000);
+    let mut next = 0;
+    let mut waits = 0;
     while next < 2_000 {
         match fixture.read_cached(next) {
             Ok(slice) => {

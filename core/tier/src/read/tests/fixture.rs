@@ -87,9 +87,11 @@ impl Fixture {
         let header = |batch: &Bytes| BatchHeader::parse(batch).unwrap();
         let newest = |batches: &[Bytes]| batches.iter().map(|batch| header(batch).max_timestamp).max().unwrap();
         for object in batches.collect::<Vec<_>>().chunks(8) {
-            let (mut blocks, mut position) = (Vec::new(), 0);
+            let mut blocks = Vec::new();
+            let mut position = 0;
             for block in object.chunks(2) {
-                let (base, bytes) = (header(&block[0]).base_offset, block.concat());
+                let base = header(&block[0]).base_offset;
+                let bytes = block.concat();
                 let len = bytes.len() as u32;
                 blocks.push(Block { base, position, len, max_timestamp: newest(block), checksum: crc32c(&bytes) });
                 position += len;
@@ -117,7 +119,8 @@ impl Fixture {
 
     /// Gives up the records of the only object from `from` on, and uploads others of epoch 2.
     pub(super) fn recover(&mut self, from: Offset, end: Offset) {
-        (self.manifest.entries[0], self.second_epoch) = (self.manifest.entries[0].cut(from), from);
+        self.manifest.entries[0] = self.manifest.entries[0].cut(from);
+        self.second_epoch = from;
         self.append((from..end).map(|offset| batch(offset, 2)));
     }
 
@@ -127,7 +130,8 @@ impl Fixture {
 
     /// Makes calls until there is none. Returns whether there was any.
     pub(super) fn download(&mut self) -> bool {
-        let (mut calls, before) = (VecDeque::from(self.reader.calls(self.now)), self.calls.len());
+        let mut calls = VecDeque::from(self.reader.calls(self.now));
+        let before = self.calls.len();
         while let Some(call) = calls.pop_front() {
             let outcome = self.injected.pop_front().unwrap_or_else(|| self.store.call(&call.request));
             calls.extend((call.done)(self.now, outcome));

@@ -46,7 +46,8 @@ fn a_restored_marker_fences_nobody_and_any_sequence_follows_the_first_new_one() 
     let mut log = open_log(&sim(), restored());
     log.append_marker(Marker { coordinator_epoch: 9, ..marker((7, 3), Abort, 90) }, 0, now(0)).unwrap();
     assert_eq!(end(&mut log, marker((7, 0), Abort, 5)), Ok(true));
-    let (old, new) = (token(&log, V1), token(&log, V2));
+    let old = token(&log, V1);
+    let new = token(&log, V2);
     assert_eq!(write(&mut log, (7, 0), 50, new), Err(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(write(&mut log, (7, 0), 50, old), Ok(2));
     assert_eq!(write(&mut log, (7, 0), 52, old), Err(ErrorCode::OutOfOrderSequenceNumber));

@@ -22,7 +22,8 @@ struct Walk {
 impl Walk {
     fn step(&mut self, number: Offset, random: &mut Random) {
         let mut below = |bound: Offset| (random.number() % bound.unsigned_abs()).cast_signed();
-        let (producer, uncommitted) = (below(3), self.log.log_end() - self.high_watermark);
+        let producer = below(3);
+        let uncommitted = self.log.log_end() - self.high_watermark;
         match below(20) {
             0..=7 => {
                 verified(&mut self.log, (producer, 0));
@@ -65,7 +66,8 @@ impl Walk {
     }
 
     fn check(&self) {
-        let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
+        let mut open = BTreeMap::new();
+        let mut aborted = Vec::new();
         let mut stable = self.high_watermark;
         for (offset, (producer_id, outcome)) in (0..).zip(self.model.iter().copied()) {
             if outcome.is_none() {
@@ -79,7 +81,8 @@ impl Walk {
                 }
             }
         }
-        let (view, stable) = (self.log.view(), open.values().copied().fold(stable, Offset::min));
+        let view = self.log.view();
+        let stable = open.values().copied().fold(stable, Offset::min);
         let found = view.last_stable_offset();
         assert!(found == stable || (found < stable && self.high_watermark < self.exact_from), "{found} for {stable}");
         assert_eq!(view.aborted_transactions(0..Offset::MAX), aborted);
@@ -100,11 +103,13 @@ impl Walk {
     /// Reads from `from` on as Kafka's consumer does. It skips a producer from the first offset of an aborted
     /// transaction until it meets an abort marker.
     fn consume(&self, mut from: Offset) -> Vec<Offset> {
-        let (view, mut seen) = (self.log.view(), Vec::new());
+        let view = self.log.view();
+        let mut seen = Vec::new();
         while from < view.last_stable_offset() {
             let (slice, mut aborted) = view.read_committed(from, view.last_stable_offset(), 200, true).expect("reads");
             slice.cold.into_iter().for_each(crate::view::WarmJob::run);
-            let (mut rest, mut skipped) = (slice.bytes, BTreeSet::new());
+            let mut rest = slice.bytes;
+            let mut skipped = BTreeSet::new();
             while let Ok(header) = BatchHeader::parse(&rest) {
                 let batch = rest.split_to(header.size());
                 let begun = aborted.extract_if(.., |transaction| transaction.first_offset <= header.base_offset);
@@ -125,7 +130,8 @@ fn walks() {
     let seeds = std::env::var("MILLRACE_TRANSACTION_WALKS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(12);
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (disk, mut random) = (sim(), Random::new(seed));
+        let disk = sim();
+        let mut random = Random::new(seed);
         let mut walk =
             Walk { log: open_log(&disk, small()), disk, model: Vec::new(), high_watermark: 0, exact_from: 0 };
         for number in 0..120 {

@@ -226,7 +226,8 @@ impl Injector {
         let begun = Instant::now();
         loop {
             let text = self.metrics(broker).await.unwrap_or_default();
-            let (found, repaired) = (metric(&text, FOUND) as u64, metric(&text, REPAIRED) as u64);
+            let found = metric(&text, FOUND) as u64;
+            let repaired = metric(&text, REPAIRED) as u64;
             let is_repaired = found > before && repaired >= found && metric(&text, WAITING) == 0.0;
             if is_repaired || begun.elapsed() > TIMEOUT {
                 self.count(|tally| {

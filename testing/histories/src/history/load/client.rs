@@ -72,7 +72,8 @@ fn clients(process: u32, load: &Load) -> Result<(Producer, Consumer), BenchError
     config.delivery_timeout = timeout;
     config.max_block = timeout;
     if load.is_weak {
-        (config.acks, config.idempotence) = (Acks::Leader, false);
+        config.acks = Acks::Leader;
+        config.idempotence = false;
     }
     let consumer = Consumer::connect_lazy(load.consumer(OffsetReset::Latest))?;
     Ok((Producer::connect_lazy(config)?, consumer))

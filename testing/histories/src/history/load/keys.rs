@@ -38,7 +38,8 @@ pub(crate) async fn user(process: u32, load: Arc<Load>) -> Result<(), BenchError
         // These processes give up during an election, so that some outcomes are unknown.
         config.client.api_timeout = Duration::from_millis(500);
     }
-    let (store, rng) = (Store::open(config).await?, SeededRng::xorshift(load.seed, process.into()));
+    let store = Store::open(config).await?;
+    let rng = SeededRng::xorshift(load.seed, process.into());
     let mut user = User { process, load, store, rng, group: 0, read: BTreeMap::new() };
     while !user.load.is_over() {
         if std::mem::replace(&mut user.group, now_ns() / GROUP_NS) != user.group {
@@ -62,7 +63,8 @@ impl User {
         let Some(error) = error else { return self.load.recorder.record(self.process, Phase::Ok, Op::Key(call)) };
         let is_unknown = call.kind != KeyKind::Get && error.possibly_written();
         if let Some(unmet) = error.unmet().filter(|_| !is_unknown) {
-            (call.unmet, call.revision) = (Some(format!("{:?}", unmet.condition)), Some(unmet.found));
+            call.unmet = Some(format!("{:?}", unmet.condition));
+            call.revision = Some(unmet.found);
         }
         let phase = if is_unknown { Phase::Info } else { Phase::Fail };
         self.load.recorder.record_error(self.process, phase, Op::Key(call), error);
@@ -88,7 +90,8 @@ impl User {
         let entry = result.inspect_err(|error| self.record(call.clone(), Some(error))).ok()?;
         let revision = entry.as_ref().map_or(ABSENT, |entry| entry.revision);
         call.value = entry.as_ref().and_then(|entry| str::from_utf8(&entry.value).ok()?.parse().ok());
-        (call.revision, call.token) = (Some(revision), entry.as_ref().and_then(|entry| Some(entry.lease?.token)));
+        call.revision = Some(revision);
+        call.token = entry.as_ref().and_then(|entry| Some(entry.lease?.token));
         self.record(call, None);
         self.read.insert(key, entry);
         Some(revision)
@@ -109,7 +112,8 @@ impl User {
 
     /// Works under the lock if it gets it. Some holders sleep beyond their lease, and then write with its token.
     async fn hold(&mut self) {
-        let (value, ttl) = (self.rng.number() >> 16, Duration::from_millis(self.rng.between(150, 899)));
+        let value = self.rng.number() >> 16;
+        let ttl = Duration::from_millis(self.rng.between(150, 899));
         let Some(lock) = self.acquire(value, ttl).await else { return };
         let fence = Some(lock.token());
         for _ in 0..self.rng.between(1, 2) {

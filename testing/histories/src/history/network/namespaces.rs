@@ -97,7 +97,9 @@ impl Namespaces {
     /// Creates a node's namespace and veth pair. Returns the tap device for the switch.
     fn cable(&self, node: Node, addresses: &Addresses) -> io::Result<File> {
         let names = self.names;
-        let (near, far, tap) = (names.near(node), names.far(node), names.tap(node));
+        let near = names.near(node);
+        let far = names.far(node);
+        let tap = names.tap(node);
         let space = names.namespace(node);
         ip(&["link", "add", &far, "mtu", MTU, "type", "veth", "peer", "name", &near])?;
         ip(&["link", "set", &near, "address", &hardware(node), "mtu", MTU])?;
@@ -112,7 +114,8 @@ impl Namespaces {
         ip(&[inside.as_slice(), &["addr", "add", &address, "dev", &near]].concat())?;
         ip(&[inside.as_slice(), &["link", "set", &near, "up"]].concat())?;
         for other in (CLIENTS..=self.brokers).filter(|other| *other != node) {
-            let (host, hardware) = (addresses.host(other).to_string(), hardware(other));
+            let host = addresses.host(other).to_string();
+            let hardware = hardware(other);
             let neighbour = ["neigh", "replace", &host, "lladdr", &hardware, "dev", &near, "nud", "permanent"];
             ip(&[inside.as_slice(), &neighbour].concat())?;
         }

@@ -109,7 +109,8 @@ async fn carry(near: TcpStream, target: String, direction: Direction) {
     let Ok(far) = TcpStream::connect(target).await else { return };
     // If setting TCP_NODELAY fails, the connection is slower but still works.
     let _slower = near.set_nodelay(true).and_then(|()| far.set_nodelay(true));
-    let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+    let (near_read, near_write) = near.into_split();
+    let (far_read, far_write) = far.into_split();
     // An error in one direction closes both, like a TCP reset. A regular end of a stream closes only its direction.
     let _reset = tokio::try_join!(pump(near_read, far_write, direction), pump(far_read, near_write, back));
 }

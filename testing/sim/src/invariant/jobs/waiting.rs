@@ -19,7 +19,8 @@ impl Jobs {
     /// A job has waited for too long.
     pub fn check_waits(&mut self, now: Now) -> Result<(), Violation> {
         self.wall = now.wall;
-        let (own, at) = (self.own, now.instant.as_micros());
+        let own = self.own;
+        let at = now.instant.as_micros();
         let is_over = |since: Micros, limit_ms: u64| at > since + 1_000 * (limit_ms + own.max_wait_ms());
         let free: Vec<bool> = self.all.values().map(|job| own.is_calm && self.is_free(job, now.wall)).collect();
         for (job, is_free) in self.all.values_mut().zip(free) {

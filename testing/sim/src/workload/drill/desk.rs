@@ -79,7 +79,8 @@ pub(super) struct Desk {
 impl Desk {
     pub(super) fn new(name: &'static str, pause_ms: u64, options: &Options, rng: SeededRng) -> Self {
         let lines = [WORKER, ADMIN].map(|account| Raw::of(account, options));
-        let (now, wake) = (Clock::default().now(0), Instant::NEVER);
+        let now = Clock::default().now(0);
+        let wake = Instant::NEVER;
         let state = State { name, round: 0, pause_ms, lines, pinned: [None; 2], now, wake, has_asked: false, rng };
         Self { options: Rc::new(options.clone()), state: Rc::new(RefCell::new(state)) }
     }
@@ -89,7 +90,8 @@ impl Desk {
         let pause_ms = self.state.borrow().pause_ms;
         self.sleep(1 + self.below(pause_ms)).await;
         let mut state = self.state.borrow_mut();
-        (state.round, state.pinned) = (state.round + 1, [None; 2]);
+        state.round = state.round + 1;
+        state.pinned = [None; 2];
     }
 
     /// Ends the wait of a story that is dropped.
@@ -136,7 +138,8 @@ impl Desk {
         version: i16,
         request: &R,
     ) -> impl Future<Output = Result<R::Response, Stop>> + use<R> {
-        let (shared, at) = (Rc::clone(&self.state), line as usize);
+        let shared = Rc::clone(&self.state);
+        let at = line as usize;
         let state = &mut *self.state.borrow_mut();
         state.lines[at].ask(state.now, version, request);
         state.has_asked = true;
@@ -156,7 +159,8 @@ impl Desk {
 
     /// Lets `line` go to the broker `node`.
     pub(super) fn move_to(&self, line: Line, node: i32) -> Result<(), Stop> {
-        let (state, index) = (&mut *self.state.borrow_mut(), u64::try_from(node - 1).map_err(|_| Stop::Disturbed)?);
+        let state = &mut *self.state.borrow_mut();
+        let index = u64::try_from(node - 1).map_err(|_| Stop::Disturbed)?;
         let raw = &mut state.lines[line as usize];
         if !raw.is_connected() || raw.broker() != index {
             raw.move_to(index);

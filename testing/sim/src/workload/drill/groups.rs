@@ -119,7 +119,8 @@ pub(super) async fn hand_over(desk: Desk) -> Result<(), Stop> {
         return violated("a partition went to another member before its owner had given it up");
     }
 
-    let (release, old_epoch) = (first.full(), first.epoch);
+    let release = first.full();
+    let old_epoch = first.epoch;
     first.beat(release.clone()).await?;
     if is_among(first.send(&release).await?.error_code, &[ErrorCode::FencedMemberEpoch]) {
         return violated("a member is fenced for repeating a heartbeat whose response was lost");

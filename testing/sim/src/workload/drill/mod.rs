@@ -37,7 +37,8 @@ impl Drill {
     /// Creates the drills of a run.
     pub fn all(options: &Options, rng: &mut SeededRng) -> Vec<Self> {
         let has_drills = options.exactly_once.as_ref().is_some_and(|own| own.has_drills);
-        let (faults, is_secured) = (&options.faults, options.security.is_some());
+        let faults = &options.faults;
+        let is_secured = options.security.is_some();
         // A coordinator measures a timeout on wall clocks, and cannot abort while its disk fails.
         let keeps_time = faults.clock_ms + faults.full_ms + faults.flush_ms == 0 && options.cluster.drift.0 <= 200;
         let has_corruption = options.cluster.corrupt_machine.is_some();
@@ -73,7 +74,8 @@ impl Client for Drill {
             return false;
         }
         let running = self.running.get_or_insert_with(|| {
-            let (desk, story) = (self.desk.clone(), (self.story)(self.desk.clone()));
+            let desk = self.desk.clone();
+            let story = (self.story)(self.desk.clone());
             Box::pin(async move {
                 desk.begin().await;
                 story.await

@@ -128,11 +128,13 @@ pub(super) async fn stage(desk: Desk) -> Result<(), Stop> {
         }
         succeeded(transactor.stage(staged).await?)?;
         desk.sleep(desk.below(40)).await;
-        let (commits, mut racing) = (desk.below(3) > 0, None);
+        let commits = desk.below(3) > 0;
+        let mut racing = None;
         match desk.below(5) {
             0 => {
                 succeeded(commit(&desk, "", -1, 0, staged + 1).await?)?;
-                (expected, staged) = (staged + 1, staged + 1);
+                expected = staged + 1;
+                staged = staged + 1;
             }
             // The answer does not matter: a transaction that commits must not lose its offset.
             1 => {

@@ -27,7 +27,8 @@ async fn alter(desk: &Desk, topic: &str, configs: &[(&str, impl AsRef<str>)]) ->
 
 /// A topic gives up its folder or stops its uploads, and is tiered again a moment later.
 pub(super) async fn toggle(desk: Desk) -> Result<(), Stop> {
-    let (own, topics) = (desk.options.tiered.ok_or(Stop::Disturbed)?, &desk.options.topics);
+    let own = desk.options.tiered.ok_or(Stop::Disturbed)?;
+    let topics = &desk.options.topics;
     // A topic loses its remote records with its folder, and the copiers need all of the second topic.
     let has_copiers = desk.options.exactly_once.as_ref().is_some_and(|own| own.copiers > 0);
     let topic = &topics[usize::from(desk.below(4) > 0 && !has_copiers)];

@@ -57,7 +57,9 @@ impl Copier {
         let instance = rng.chance(20).then(|| name.clone());
         let pair = start(now, false, &name, instance.clone(), options, &mut rng)?;
         let mishap = now.instant.after(Duration::from_millis(rng.between(300, 3_000)));
-        let (id, own, restart) = (name.clone(), own.clone(), Instant::NEVER);
+        let id = name.clone();
+        let own = own.clone();
+        let restart = Instant::NEVER;
         Ok(Self { pair, name, id, instance, own, work: None, mishap, restart, last_error: None, remade: false, rng })
     }
 
@@ -67,7 +69,9 @@ impl Copier {
 
     fn start_over(&mut self, cx: &mut Context<'_>) {
         cx.history.owners.revoked(&self.name, |_| true);
-        (self.work, self.restart, self.remade) = (None, Instant::NEVER, true);
+        self.work = None;
+        self.restart = Instant::NEVER;
+        self.remade = true;
         match start(cx.now, cx.calm, &self.id, self.instance.clone(), cx.options, &mut self.rng) {
             Ok(pair) => self.pair = pair,
             Err(error) => cx.history.violated("simulator", format!("cannot create a copier: {error}")),
@@ -95,7 +99,8 @@ impl Copier {
 
     /// Hangs for up to two session timeouts, so that the group may give the partitions to another member.
     fn hang(&mut self, cx: &Context<'_>) {
-        (self.pair.hangs_until, self.pair.hangs) = (self.later(cx, 2 * self.own.session_timeout_ms), true);
+        self.pair.hangs_until = self.later(cx, 2 * self.own.session_timeout_ms);
+        self.pair.hangs = true;
     }
 
     /// Polls the consumer, and begins a transaction if there are records.
@@ -177,7 +182,8 @@ fn start(
     rng: &mut SeededRng,
 ) -> Result<Pair, ClientError> {
     let mut config = consumer_config(id, options, rng);
-    (config.group_id, config.group_instance_id) = (Some(COPIERS.to_owned()), instance);
+    config.group_id = Some(COPIERS.to_owned());
+    config.group_instance_id = instance;
     config.isolation = Isolation::ReadCommitted;
     config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(50));
     config.session_timeout =

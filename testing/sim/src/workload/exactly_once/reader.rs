@@ -50,7 +50,8 @@ impl Reader {
     fn read(&mut self, cx: &mut Context<'_>, received: ConsumerRecord) {
         let ConsumerRecord { topic, partition, offset, key, value, headers, .. } = received;
         let id = headers.first().and_then(|tag| find_tag(tag.value.as_deref()?));
-        let (partition, record) = (TopicPartition::new(topic, partition), Record { offset, key, value, id });
+        let partition = TopicPartition::new(topic, partition);
+        let record = Record { offset, key, value, id };
         let next = self.checked.insert(partition.clone(), offset + 1).unwrap_or(0);
         cx.history.reads += 1;
         judge(cx, &partition, |ledger, is_compacted| isolation::check(ledger, is_compacted, next, &record));

@@ -141,7 +141,8 @@ impl Session {
 
     /// Adds a consumer's offsets to the transaction, each with a new tag. Returns whether the producer accepts them.
     pub(super) fn send_offsets(&mut self, cx: &mut Context<'_>, mut offsets: GroupOffsets) -> bool {
-        let (member, generation) = (offsets.member_id().to_owned(), offsets.generation());
+        let member = offsets.member_id().to_owned();
+        let generation = offsets.generation();
         for committed in offsets.offsets.values_mut() {
             let id = cx.history.new_value();
             committed.metadata = tag(id);
@@ -158,7 +159,8 @@ impl Session {
             TransactionOutcome::Commit => (self.core.commit_transaction(), Told::Committing),
             TransactionOutcome::Abort => (self.core.abort_transaction(), Told::Ended(outcome)),
         };
-        (*asked, self.asked) = (Some(outcome), cx.now.instant);
+        *asked = Some(outcome);
+        self.asked = cx.now.instant;
         tell(cx, *attempt, told);
         self.has_failed |= result.is_err();
     }
@@ -176,8 +178,10 @@ impl Session {
     /// Describes the producer for the message of a violation.
     pub(super) fn describe(&self) -> String {
         let Self { id, core, .. } = self;
-        let (version, state) = (1 + u8::from(core.uses_transactions_v2()), core.transaction_state());
-        let (producer, obstacle) = (core.producer_id_and_epoch(), core.transaction_obstacle());
+        let version = 1 + u8::from(core.uses_transactions_v2());
+        let state = core.transaction_state();
+        let producer = core.producer_id_and_epoch();
+        let obstacle = core.transaction_obstacle();
         format!("{id:?} ({producer:?}, version {version}, {state:?}, obstacle {obstacle:?})")
     }
 }

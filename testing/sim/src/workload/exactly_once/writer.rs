@@ -112,7 +112,8 @@ impl Writer {
     /// Ends the open transaction, or hangs for so long that the transaction may time out.
     fn end(&mut self, cx: &mut Context<'_>) {
         if !cx.calm && self.rng.chance(self.own.mishap_percent / 2) {
-            (self.next, self.left) = (self.later(cx, 1_500_000), self.rng.below(2));
+            self.next = self.later(cx, 1_500_000);
+            self.left = self.rng.below(2);
         } else if !cx.calm && self.rng.chance(25) {
             self.session.end(cx, TransactionOutcome::Abort);
         } else {

@@ -41,7 +41,8 @@ impl Call {
     /// Checks a reply to a client with `clock`.
     pub(super) fn done(&self, cx: &mut Context<'_>, reply: &Reply, clock: Clock) {
         let missed = self.missed.filter(|it| it.source == super::source(cx)).map_or(0, |it| it.offset);
-        let (keys, key) = (&mut cx.history.keys, self.change.key);
+        let keys = &mut cx.history.keys;
+        let key = self.change.key;
         let (result, fields) = match reply {
             Reply::Page(page) => {
                 cx.history.reads += 1;

@@ -52,10 +52,12 @@ impl User {
             config.client.request_timeout = Duration::from_millis(rng.pick(&[150, 300, 1_000]));
         }
         config.client.api_timeout = config.client.request_timeout * rng.pick(&[2, 10]);
-        (config.client.retry_backoff, config.client.reconnect_backoff) = (super::BACKOFF, super::BACKOFF);
+        config.client.retry_backoff = super::BACKOFF;
+        config.client.reconnect_backoff = super::BACKOFF;
         let clock = Clock { drift: MOST_DRIFT.cast_signed() * rng.pick(&[-1, -1, 0, 1]), ..Clock::default() };
         let host = Host { core: StoreCore::new(config, Random::new(rng.number()))?, clock, paused_until: None };
-        let (next, mishap) = (Instant::ZERO, Instant::NEVER);
+        let next = Instant::ZERO;
+        let mishap = Instant::NEVER;
         Ok(Self { number, own, host, call: None, grant: None, next, mishap, is_remade: false, rng })
     }
 
@@ -71,7 +73,8 @@ impl User {
     }
 
     fn draw_change(&mut self, cx: &mut Context<'_>, kind: Kind) -> Change {
-        let (rng, value) = (&mut self.rng, Some(encode(cx.history.new_value(), 0)));
+        let rng = &mut self.rng;
+        let value = Some(encode(cx.history.new_value(), 0));
         let group = self.grant.as_ref().map_or_else(|| rng.below(self.own.groups) as u8, |grant| grant.lock.key[0]);
         let lock = Change { key: [group, 0], ..Change::default() };
         let fence = self.grant.as_ref().map(|grant| grant.token);
@@ -87,7 +90,8 @@ impl User {
             (Kind::Renew | Kind::Release, _) => Change { fence, ..lock },
             (Kind::Put | Kind::Delete, _) => {
                 // The conditions come from a recent state, as if the user had read it.
-                let (key, log) = ([group, rng.pick(&[1, 1, 2, 3])], &cx.history.keys.log);
+                let key = [group, rng.pick(&[1, 1, 2, 3])];
+                let log = &cx.history.keys.log;
                 let end = log.end - rng.pick(&[0, 0, 5]);
                 let expected = rng.chance(60).then(|| log.entry(key, end).map_or(ABSENT, |(revision, ..)| revision));
                 let offset = rng.chance(10).then_some(log.end);
@@ -97,8 +101,10 @@ impl User {
     }
 
     fn send(&mut self, cx: &mut Context<'_>, kind: Kind, change: &Change) -> Result<CallId, ClientError> {
-        let (now, key) = (self.host.own(cx.now), Bytes::copy_from_slice(&change.key));
-        let (core, value) = (&mut self.host.core, change.value.clone().unwrap_or_default());
+        let now = self.host.own(cx.now);
+        let key = Bytes::copy_from_slice(&change.key);
+        let core = &mut self.host.core;
+        let value = change.value.clone().unwrap_or_default();
         match (kind, &self.grant) {
             (Kind::Get, _) => core.read(now, Query::key(key)),
             (Kind::List, _) => core.read(now, Query { from: Bytes::new(), prefix: Some(Bytes::new()), limit: 100 }),
@@ -125,7 +131,9 @@ impl User {
         let kind = self.draw_kind(cx);
         let change = self.draw_change(cx, kind);
         self.send(cx, kind, &change)?;
-        let (called, begun, missed) = (cx.now.instant.as_micros(), cx.history.keys.log.end, cx.history.keys.missed);
+        let called = cx.now.instant.as_micros();
+        let begun = cx.history.keys.log.end;
+        let missed = cx.history.keys.missed;
         self.call = Some(Call { process: self.number, kind, change, called, begun, missed });
         if !cx.calm && self.rng.chance(self.own.mishap_percent * if self.grant.is_some() { 3 } else { 1 }) {
             self.mishap = cx.now.instant.after(Duration::from_micros(self.rng.pick(&[0, 500, 10_000])));

@@ -36,10 +36,14 @@ impl Watcher {
     /// The randomly drawn client configuration is invalid.
     pub fn new(now: Now, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = consumer_config("watcher", options, &mut rng);
-        (config.client.retry_backoff, config.client.reconnect_backoff) = (super::BACKOFF, super::BACKOFF);
-        (config.fetch_max_wait, config.client_rack) = (Duration::from_millis(100), None);
+        config.client.retry_backoff = super::BACKOFF;
+        config.client.reconnect_backoff = super::BACKOFF;
+        config.fetch_max_wait = Duration::from_millis(100);
+        config.client_rack = None;
         // A fetch for each record would make up most of the events.
-        (config.fetch_min_bytes, config.fetch_max_bytes, config.max_partition_fetch_bytes) = (500, 2_000, 2_000);
+        config.fetch_min_bytes = 500;
+        config.fetch_max_bytes = 2_000;
+        config.max_partition_fetch_bytes = 2_000;
         let mut core = ConsumerCore::new(config, Random::new(rng.number()))?;
         let partition = TopicPartition::new(STORE, 0);
         core.assign(now, std::slice::from_ref(&partition))?;
@@ -75,7 +79,8 @@ impl Client for Watcher {
                         cx.history.coverage.count(Case::Gone, true);
                     }
                     cx.history.check(result.map(drop));
-                    (self.from, cx.history.reads) = (record.offset + 1, cx.history.reads + 1);
+                    self.from = record.offset + 1;
+                    cx.history.reads = cx.history.reads + 1;
                 }
                 return true;
             }

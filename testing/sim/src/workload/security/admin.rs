@@ -155,7 +155,8 @@ impl Client for SecurityAdmin {
             let longest = if self.tasks.is_empty() { self.own.change_ms } else { 20 };
             let mut pause = Duration::from_micros(1 + self.rng.below(1_000 * longest));
             if self.tasks.pop_front_if(|_| done) == Some(Task::SetFinalQuotas) {
-                (self.has_set_final_values, pause) = (true, REPEAT);
+                self.has_set_final_values = true;
+                pause = REPEAT;
             }
             self.next = cx.now.instant.after(pause);
         }

@@ -63,7 +63,8 @@ pub(super) fn fixed(options: &Options) -> Vec<Acl> {
 
 /// Draws one of the changing ACLs.
 pub(super) fn draw(rng: &mut SeededRng) -> Acl {
-    let (pattern, operation) = (rng.pick(&PATTERNS), rng.pick(&[Read, Read, Write, Write, All, All, Describe, Alter]));
+    let pattern = rng.pick(&PATTERNS);
+    let operation = rng.pick(&[Read, Read, Write, Write, All, All, Describe, Alter]);
     let permission = if rng.chance(70) { Permission::Allow } else { Permission::Deny };
     let mut acl = acl(permission, GUEST, operation, pattern);
     if pattern.0 != WILDCARD && rng.chance(25) {

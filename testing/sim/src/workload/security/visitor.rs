@@ -108,7 +108,8 @@ impl Visitor {
             (Role::Guest, _) => Account { user: GUEST, password: cx.history.guest.password.unwrap_or(guess) },
         };
         let mut sasl = Sasl::new(account, self.own.mechanism);
-        (sasl.is_plain, sasl.renews) = (self.rng.chance(2), self.rng.chance(70));
+        sasl.is_plain = self.rng.chance(2);
+        sasl.renews = self.rng.chance(70);
         Some(sasl)
     }
 
@@ -201,7 +202,8 @@ impl Visitor {
             host.strip_prefix('b')?.parse::<u64>().ok()?.checked_sub(1)
         });
         if let Some(leader) = leader {
-            (self.leader, cx.history.guest.leader) = (leader, leader);
+            self.leader = leader;
+            cx.history.guest.leader = leader;
         }
         listed(OPEN).is_some() && listed(CLOSED).is_none()
     }

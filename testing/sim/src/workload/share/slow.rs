@@ -52,17 +52,21 @@ impl SlowWorker {
         config.client = client_config(&mut rng, "worker", options);
         config.fetch_max_wait = Duration::from_millis(own.fetch_wait_ms);
         config.client.request_timeout = config.fetch_max_wait + Duration::from_secs(2);
-        (config.client.api_timeout, config.client.metadata_max_age) =
-            (Duration::from_secs(20), Duration::from_secs(300));
+        config.client.api_timeout = Duration::from_secs(20);
+        config.client.metadata_max_age = Duration::from_secs(300);
         config.acknowledgement_mode = AcknowledgementMode::Explicit;
-        (config.max_poll_records, config.max_poll_interval) = (rng.pick(&[1, 500, 500]), Duration::from_secs(86_400));
-        let (core, hand, accepted) = (subscribed(now, &config, &mut rng)?, VecDeque::new(), BTreeMap::new());
+        config.max_poll_records = rng.pick(&[1, 500, 500]);
+        config.max_poll_interval = Duration::from_secs(86_400);
+        let core = subscribed(now, &config, &mut rng)?;
+        let hand = VecDeque::new();
+        let accepted = BTreeMap::new();
         Ok(Self { config, core, stage: Stage::Outside, hand, ends_at: Instant::NEVER, accepted, remade: false, rng })
     }
 
     /// Drops the jobs in hand.
     fn give_up(&mut self, cx: &mut Context<'_>, stage: Stage) {
-        let (jobs, member) = (&mut cx.history.jobs, self.core.member_id());
+        let jobs = &mut cx.history.jobs;
+        let member = self.core.member_id();
         jobs.idle.remove(member);
         jobs.gone.insert(member.to_owned(), cx.now.instant.as_micros());
         for job in jobs.all.values_mut().filter(|job| job.holder().is_some_and(|holder| holder == member)) {
@@ -70,7 +74,8 @@ impl SlowWorker {
         }
         self.hand.clear();
         self.accepted.clear();
-        (self.stage, self.ends_at) = (stage, Instant::NEVER);
+        self.stage = stage;
+        self.ends_at = Instant::NEVER;
     }
 
     fn leave(&mut self, cx: &mut Context<'_>) {
@@ -92,7 +97,8 @@ impl SlowWorker {
             Ok(records) => records,
             Err(error) => return cx.history.violated("reads", format!("the poll of a worker has failed: {error}")),
         };
-        let (member, at) = (self.core.member_id().to_owned(), cx.now.instant.as_micros());
+        let member = self.core.member_id().to_owned();
+        let at = cx.now.instant.as_micros();
         if records.is_empty() {
             if !self.core.assignment().is_empty() {
                 cx.history.jobs.idle.entry(member).or_insert(at);
@@ -100,7 +106,8 @@ impl SlowWorker {
             return;
         }
         cx.history.jobs.idle.remove(&member);
-        let (size, is_new) = (records.len(), std::mem::replace(&mut self.stage, Stage::Working) == Stage::New);
+        let size = records.len();
+        let is_new = std::mem::replace(&mut self.stage, Stage::Working) == Stage::New;
         for record in records {
             let value = record.value.as_deref().and_then(decode).unwrap_or(0);
             let Some(job) = cx.history.jobs.all.get_mut(&value).filter(|job| job.offset == record.offset) else {
@@ -157,7 +164,8 @@ impl SlowWorker {
     /// Checks that an acceptance has counted, unless its job was delivered again.
     fn answered(&mut self, cx: &mut Context<'_>, place: (i32, Offset), result: &Result<(), ClientError>) {
         let Some((value, count)) = self.accepted.remove(&place) else { return };
-        let (jobs, member) = (&mut cx.history.jobs, self.core.member_id());
+        let jobs = &mut cx.history.jobs;
+        let member = self.core.member_id();
         let Some(job) = jobs.all.get_mut(&value) else { return };
         job.note(cx.now, format!("the acceptance of {member} gets {result:?}"));
         let result = jobs.check_accepted(value, member, count, result.is_ok());

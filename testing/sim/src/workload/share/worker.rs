@@ -51,8 +51,9 @@ impl Worker {
         config.fetch_max_wait = Duration::from_millis(options.interval(rng.pick(&[50, 250, 250]), 250));
         config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
         let core = subscribed(now, &config, options, &mut rng)?;
-        let (hand, open, next) =
-            (Vec::new(), BTreeMap::new(), now.instant.after(Duration::from_millis(rng.below(500))));
+        let hand = Vec::new();
+        let open = BTreeMap::new();
+        let next = now.instant.after(Duration::from_millis(rng.below(500)));
         Ok(Self { own, config, core, hand, open, last_empty: 0, is_waiting: false, next, remade: false, rng })
     }
 
@@ -70,14 +71,16 @@ impl Worker {
 
     /// Does nothing for up to `longest` microseconds.
     fn rest(&mut self, now: Now, longest: Micros) {
-        (self.is_waiting, self.next) = (false, now.instant.after(Duration::from_micros(1 + self.rng.below(longest))));
+        self.is_waiting = false;
+        self.next = now.instant.after(Duration::from_micros(1 + self.rng.below(longest)));
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) {
         match self.core.poll(cx.now) {
             Ok(records) if records.is_empty() => {
                 self.last_empty = cx.now.instant.as_micros();
-                (self.is_waiting, self.next) = (true, cx.now.instant.after(self.config.max_poll_interval / 3));
+                self.is_waiting = true;
+                self.next = cx.now.instant.after(self.config.max_poll_interval / 3);
             }
             Ok(records) => {
                 records.iter().for_each(|record| check(cx, self.core.member_id(), record));
@@ -112,7 +115,8 @@ impl Worker {
         hand.iter().for_each(|record| self.decide(cx, record));
         if has_mishap {
             self.core.leave(cx.now);
-            (self.is_waiting, self.next) = (false, Instant::NEVER);
+            self.is_waiting = false;
+            self.next = Instant::NEVER;
         } else if self.rng.chance(50) {
             self.core.commit();
         }
@@ -134,13 +138,15 @@ impl Worker {
         {
             cx.history.violated("reads", format!("a worker cannot acknowledge its record: {error}"));
         }
-        let (place, member) = (place(record), self.core.member_id().to_owned());
+        let place = place(record);
+        let member = self.core.member_id().to_owned();
         if decision != Acknowledgement::Release {
             cx.history.deliveries.finish(&place, &member, decision, record.value.as_deref().and_then(decode));
         }
         // The response came after the last empty poll, and at most one timeout after its request.
         let timeout = u64::try_from(self.config.client.request_timeout.as_micros()).unwrap_or(u64::MAX);
-        let (asked, at) = (self.last_empty.saturating_sub(timeout), cx.now.instant.as_micros());
+        let asked = self.last_empty.saturating_sub(timeout);
+        let at = cx.now.instant.as_micros();
         let open = self.open.entry(place).or_default();
         open.push(Some(Decided { member, count: record.delivery_count, asked, at }));
         if open.len() > 1 {

@@ -48,7 +48,8 @@ impl World {
 
     /// Draws a commit of the source's last stable offset, and returns its offset and metadata.
     fn draw_commit(&mut self, group: &'static str, way: Way) -> (Offset, String) {
-        let (source, part) = (&self.adoption.source, Part::new(PAYMENTS, 0));
+        let source = &self.adoption.source;
+        let part = Part::new(PAYMENTS, 0);
         let stable = |part: &Part| source.ledger(part).map_or(0, |ledger| ledger.stable());
         // Any broker may be the executor, which waits only for the topics whose first copy it knows to be over.
         let is_copied = |part: &&Part| {
@@ -56,7 +57,8 @@ impl World {
             topics.all(|topic| topic.and_then(|topic| topic.adopted.as_ref()).is_some_and(|one| one.is_copied))
         };
         let after = self.history.parts.keys().filter(is_copied).map(|part| (part.clone(), stable(part)));
-        let (offset, after) = (stable(&part), (way == Way::Source).then(|| after.collect()));
+        let offset = stable(&part);
+        let after = (way == Way::Source).then(|| after.collect());
         (offset, self.adoption.imports.ask(Commit { group, part, offset, after }))
     }
 
@@ -139,7 +141,8 @@ impl Application {
         let batch = BatchBuilder::new(Clock::default().now(self.handle.micros()).wall, Codec::None);
         let batch = batch.producer(producer, 0, sequence).push(Some(&value), Some(&value)).build().ok()?;
         let (leader, id, _) = self.find(name).await?;
-        let (is_here, sent) = (self.way == Way::Here, value.clone());
+        let is_here = self.way == Way::Here;
+        let sent = value.clone();
         self.handle.act(move |world| {
             world.adoption.mirrors.entry(Part::new(name, 0)).or_default().sent.extend(is_here.then_some(sent));
         });
@@ -147,7 +150,8 @@ impl Application {
         let topics = vec![TopicProduceData::default().with_topic_id(id).with_partition_data(rows)];
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(500).with_topic_data(topics);
         let row = ask!(self.line, leader, Produce, request).responses.pop()?.partition_responses.pop()?;
-        let (code, offset) = (ErrorCode::from_code(row.error_code), row.base_offset);
+        let code = ErrorCode::from_code(row.error_code);
+        let offset = row.base_offset;
         if is_here && code == ErrorCode::None {
             self.handle.act(move |world| {
                 let mirror = &world.adoption.mirrors[&Part::new(name, 0)];
@@ -272,7 +276,8 @@ async fn produce_here(handle: Handle, topic: &'static str) {
 /// Writes to the source, and repeats its last batch here, as if the acknowledgement was lost (rule E6).
 async fn move_producer(handle: Handle) {
     let there = Application::new(&handle, Way::Source).await;
-    let (producer, mut sequence) = (there.producer_id().await, 0);
+    let producer = there.producer_id().await;
+    let mut sequence = 0;
     while there.produce(PAYMENTS, producer, sequence).await == Some(ErrorCode::None) {
         handle.pause(600_000).await;
         if handle.with(|world| world.is_promoted() || !world.adoption.source.is_writing()).await {

@@ -44,7 +44,8 @@ impl World {
         if self.wires.are_open() && self.aims(30) {
             self.block(|from, to| from == at || to == at, |rng| rng.between(450_000, 900_000));
         } else if self.brokers[at].may_restart() && self.aims(20) {
-            let (process, delay) = (self.brokers[at].number(), self.fault_rng.below(2 * self.options.flush_delay.1));
+            let process = self.brokers[at].number();
+            let delay = self.fault_rng.below(2 * self.options.flush_delay.1);
             self.after(delay, Happening::Crash { process, power: true });
         } else {
             self.aim_at_configuration(at, partition);

@@ -55,7 +55,8 @@ impl Host {
         self.spawn(self.clone().execute());
         let fetcher = RefCell::new(MirrorFetcher::new(Arc::clone(&self.directory)));
         let copier = Rc::new(Copier { fetcher, line: self.connect().await, host: self.clone() });
-        let (process, weak) = (self.process, Rc::downgrade(&copier));
+        let process = self.process;
+        let weak = Rc::downgrade(&copier);
         self.handle.act(move |world| drop(world.adoption.fetchers.insert(process, weak)));
         loop {
             copier.step(Event::Tick);
@@ -87,7 +88,8 @@ impl LocalCluster for Host {
     fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
         self.note(format!("proposes {command:?}"));
         if let Command::Adoption(AdoptionCommand::Promote(_, kind) | AdoptionCommand::Carry { kind, .. }) = command {
-            let (process, checked_at) = (self.process, (kind == Promotion::Checked).then_some(self.since));
+            let process = self.process;
+            let checked_at = (kind == Promotion::Checked).then_some(self.since);
             self.handle.act(move |world| {
                 world.adoption.checked_at = world.adoption.checked_at.or(checked_at);
                 world.aim_at_order(process);
@@ -103,7 +105,8 @@ impl LocalCluster for Host {
     fn reports(&self) -> Boxed<'_, Reports> {
         let process = self.process;
         Box::pin(self.handle.wait(move |world, promise| {
-            let (reports, delay) = (world.reports(world.machine_of(process).unwrap_or(0)), world.wire_delay());
+            let reports = world.reports(world.machine_of(process).unwrap_or(0));
+            let delay = world.wire_delay();
             world.later(1 + delay, |_| promise.keep(reports));
         }))
     }

@@ -132,7 +132,8 @@ impl Operator {
         command: &'static str,
         work: impl AsyncFnOnce(&Host, &[Condition]) -> Result<(Vec<FailedCondition>, T)> + 'static,
     ) -> Option<Result<(Told, T)>> {
-        let (began, waived) = (self.handle.with(|world| world.before_command()).await, self.waived.clone());
+        let began = self.handle.with(|world| world.before_command()).await;
+        let waived = self.waived.clone();
         let noted = async move |host: &Host| {
             let result = work(host, &waived).await;
             host.note(format!("{command}: {:?}", result.as_ref().map(|(unmet, _)| unmet)));
@@ -221,8 +222,9 @@ impl Operator {
     async fn job(&mut self, kind: Kind) -> bool {
         self.handle.act(move |world| world.adoption.is_fenced &= kind == Kind::Verify);
         let work = async move |host: &Host, waived: &[Condition]| {
-            let (source, ours, steps) =
-                (host.connect().await, Line::open(&host.handle, Way::Here).await, RefCell::new(Vec::new()));
+            let source = host.connect().await;
+            let ours = Line::open(&host.handle, Way::Here).await;
+            let steps = RefCell::new(Vec::new());
             let progress = &|step| steps.borrow_mut().push(step);
             let job = Job { source: &source, ours: &ours, here: host, progress, timing: TIMING, waived };
             let mut running = if kind == Kind::Verify { job::verify(job, None) } else { job::give_back(job, None) };

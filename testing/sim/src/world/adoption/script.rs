@@ -122,7 +122,9 @@ impl Script {
                 (0..rng.pick(&[0, 3, 8])).for_each(|_| log.append(now, rng));
             }
             Mishap::OldFormat => {
-                let (offset, format, value) = (log.ledger.end, rng.pick(&[0, 1]), rng.number().to_be_bytes());
+                let offset = log.ledger.end;
+                let format = rng.pick(&[0, 1]);
+                let value = rng.number().to_be_bytes();
                 let at = if format == 0 { -1 } else { now.wall };
                 BatchBuilder::new(at, Codec::None)
                     .push(None, Some(&value))
@@ -163,7 +165,8 @@ fn broker(is_old: bool, own: AdoptionOptions, rng: &mut SeededRng) -> Kafka {
         ("segment.bytes", "16384"),
         ("segment.ms", "500"),
     ]);
-    (kafka.allows_everyone, kafka.takes_any_first_sequence) = (own.fences && rng.chance(50), true);
+    kafka.allows_everyone = own.fences && rng.chance(50);
+    kafka.takes_any_first_sequence = true;
     if kafka.allows_everyone {
         kafka.config.push(("allow.everyone.if.no.acl.found", rng.pick(&["true", "hidden"]).to_owned()));
     }
@@ -172,8 +175,10 @@ fn broker(is_old: bool, own: AdoptionOptions, rng: &mut SeededRng) -> Kafka {
 
 impl Log {
     fn served(&self) -> millrace_fake::Log {
-        let (start, end, batches, epochs) =
-            (self.ledger.start, self.ledger.end, self.batches.clone(), self.epochs.clone());
+        let start = self.ledger.start;
+        let end = self.ledger.end;
+        let batches = self.batches.clone();
+        let epochs = self.epochs.clone();
         let open_at = Some(self.ledger.stable().max(start));
         millrace_fake::Log {
             start,
@@ -196,13 +201,15 @@ impl Log {
         if self.ledger.open_of(PRODUCER.id).is_some() && rng.chance(25) {
             return self.end_transaction(now, rng);
         }
-        let (mut batch, records) = (BatchBuilder::new(now.wall, Codec::None), rng.pick(&[1, 1, 1, 2]));
+        let mut batch = BatchBuilder::new(now.wall, Codec::None);
+        let records = rng.pick(&[1, 1, 1, 2]);
         if rng.chance(20) {
             batch = batch.producer(PRODUCER.id, PRODUCER.epoch, self.sequence).transactional();
             self.sequence += records;
         }
         for _ in 0..records {
-            let (key, value) = (rng.below(5).to_be_bytes(), rng.number().to_be_bytes());
+            let key = rng.below(5).to_be_bytes();
+            let value = rng.number().to_be_bytes();
             batch = batch.push(Some(&key), rng.chance(60).then_some(&value));
         }
         batch.build().into_iter().for_each(|batch| self.push(now, &batch));
@@ -227,9 +234,11 @@ impl Log {
     /// Removes whole batches, but not the last one. Tombstones and markers stay for `retention` after the last record
     /// that needs them.
     fn compact(&mut self, now: Micros, retention: Micros) {
-        let (ledger, mut kept) = (&self.ledger, Vec::<&Entry>::new());
+        let ledger = &self.ledger;
+        let mut kept = Vec::<&Entry>::new();
         for entry in ledger.entries.values().take_while(|entry| entry.batch.offsets.end < ledger.stable()) {
-            let (batch, last) = (&entry.batch, entry.batch.offsets.end - 1);
+            let batch = &entry.batch;
+            let last = entry.batch.offsets.end - 1;
             let mut is_old = |offset| *self.horizons.entry(offset).or_insert(now + retention) < now;
             let hides = |key| kept.iter().flat_map(|one| &one.batch.records).any(|record| record.key.as_ref() == key);
             let goes = match (batch.kind, entry.outcome) {
@@ -260,7 +269,8 @@ impl World {
             ..Script::default()
         };
         self.adoption.source.script.publish();
-        let (handle, end) = (self.tasks.handle.clone(), self.micros() + 1_000 * (own.writes_ms + 300));
+        let handle = self.tasks.handle.clone();
+        let end = self.micros() + 1_000 * (own.writes_ms + 300);
         let striker = handle.clone();
         handle.spawn(Owner::Run("the mishap"), async move {
             striker.until(|world| world.adoption.mirrors.len() > 1).await;
@@ -284,7 +294,8 @@ impl World {
     }
 
     fn change_script(&mut self, change: impl FnOnce(&mut Script, Now, &mut SeededRng)) {
-        let (moment, script) = (self.micros(), &mut self.adoption.source.script);
+        let moment = self.micros();
+        let script = &mut self.adoption.source.script;
         change(script, self.now, &mut self.rng);
         script.publish();
         let logs: Vec<_> = script.logs.values().map(|log| (log.ledger.start..log.ledger.end, log.epoch)).collect();

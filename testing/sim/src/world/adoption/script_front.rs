@@ -25,7 +25,8 @@ impl World {
 
     /// Sends the responses that are due, in the order of each connection.
     pub(super) fn serve_script(&mut self) {
-        let (now, mut requests) = (self.micros(), std::mem::take(&mut self.adoption.source.script.requests));
+        let now = self.micros();
+        let mut requests = std::mem::take(&mut self.adoption.source.script.requests);
         self.adoption.source.script.kafka.fetch_bytes = Some(self.rng.pick(&[1, 200, 10_000, 10_000]));
         requests.retain(|link, waiting| {
             while let Some((request, deadline)) = waiting.front() {

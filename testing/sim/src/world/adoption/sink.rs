@@ -81,7 +81,8 @@ async fn finish(handle: Handle, checkpoint: Checkpoint) {
     let Producer { id, epoch } = checkpoint.producer;
     handle.until(World::is_promoted).await;
     handle.act(move |world| world.adoption.mirrors.entry(Part::new(PAYMENTS, 0)).or_default().committing = Some(id));
-    let (ordered, mut is_acked) = (handle.micros(), false);
+    let ordered = handle.micros();
+    let mut is_acked = false;
     let commit = EndTxnRequest::default().with_transactional_id(text(ID).into()).with_committed(true);
     let commit = commit.with_producer_id(id.into()).with_producer_epoch(epoch);
     loop {
@@ -100,7 +101,8 @@ impl World {
     /// Checks the outcome of the sink's transaction. Returns `None` while it has none.
     fn check_sink(&mut self, checkpoint: Checkpoint, ordered: Micros, is_acked: bool) -> Option<()> {
         let mirror = self.adoption.mirrors.get(&Part::new(PAYMENTS, 0))?;
-        let (cut, ledger) = (mirror.cut.filter(|cut| *cut <= mirror.ledger.end)?, &mirror.ledger);
+        let cut = mirror.cut.filter(|cut| *cut <= mirror.ledger.end)?;
+        let ledger = &mirror.ledger;
         // The source may have lost, deleted or aborted the record.
         let entry = ledger.entries.get(&checkpoint.offset).filter(|entry| {
             entry.batch.producer == checkpoint.producer

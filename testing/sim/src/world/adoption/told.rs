@@ -65,7 +65,8 @@ impl World {
     /// Describes a record that the source had before `told` began, and that has neither arrived nor returned.
     fn uncopied(&self, told: &Told, only_promoted: bool) -> Option<String> {
         self.intact().find_map(|part| {
-            let (mirror, source) = (&self.adoption.mirrors[part], self.adoption.source.ledger(part)?);
+            let mirror = &self.adoption.mirrors[part];
+            let source = self.adoption.source.ledger(part)?;
             let topic = self.newest.as_deref()?.topic(&part.topic)?;
             let is_watched = topic.adopted.as_ref()?.returned.is_empty() && (mirror.cut.is_some() || !only_promoted);
             let later = source.entries.range(mirror.cut.unwrap_or(mirror.ledger.end).max(source.start)..);

@@ -71,7 +71,8 @@ impl World {
     }
 
     fn unrest(&self, part: &Part, topic: &Topic, report: &Report) -> Option<&'static str> {
-        let (mirror, source) = (self.adoption.mirrors.get(part)?, self.adoption.source.ledger(part)?);
+        let mirror = self.adoption.mirrors.get(part)?;
+        let source = self.adoption.source.ledger(part)?;
         let is_open = topic.is_mirror() && mirror.ledger.stable_between(report.start, report.end) < report.end;
         if report.end != mirror.ledger.end || (!is_open && report.stable < report.end) {
             return Some("hides committed records");

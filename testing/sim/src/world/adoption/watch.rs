@@ -28,7 +28,8 @@ impl World {
     /// Checks the replica `view` on machine `at`.
     pub(in crate::world) fn watch_adopted(&mut self, at: usize, view: &PartitionView) {
         let (Some(_), Some(process)) = (self.options.adopts(), self.brokers[at].process.as_deref()) else { return };
-        let (partition, log) = (view.partition, &view.log);
+        let partition = view.partition;
+        let log = &view.log;
         let Some(raft) = process.consensus(partition) else { return };
         let now = Seen {
             led: (raft.role() == RoleKind::Leader).then(|| raft.epoch()),
@@ -47,7 +48,8 @@ impl World {
         if topic.adopted.is_none() || carry::TOPICS.contains(&&*topic.name) {
             return;
         }
-        let (part, is_mirror) = (Part::new(&topic.name, partition.partition), topic.is_mirror());
+        let part = Part::new(&topic.name, partition.partition);
+        let is_mirror = topic.is_mirror();
         if let Some(epoch) = now.led.filter(|_| now.led == before.led && now.end > before.end) {
             self.judge("cut", partition, self.check_held(partition, epoch, raft.configuration()));
         }
@@ -86,7 +88,8 @@ impl World {
     }
 
     fn follow_mirror(&mut self, part: &Part, view: &PartitionView, now: Seen, is_mirror: bool) -> Result<(), String> {
-        let (moment, mirror) = (self.micros(), self.adoption.mirrors.entry(part.clone()).or_default());
+        let moment = self.micros();
+        let mirror = self.adoption.mirrors.entry(part.clone()).or_default();
         let Some(source) = self.adoption.source.ledger(part) else { return Ok(()) };
         let passed = now.proposed.filter(|cut| now.high_watermark > mirror.ledger.end.max(*cut));
         now.cut.or(passed).map_or(Ok(()), |cut| mirror.cut_at(cut))?;

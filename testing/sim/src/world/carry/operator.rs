@@ -70,7 +70,8 @@ impl Drop for Workers {
 
 impl World {
     fn seat_job_worker(&mut self, way: Way, long: Duration) -> usize {
-        let (book, rng) = (Rc::clone(&self.book), self.rng.split());
+        let book = Rc::clone(&self.book);
+        let rng = self.rng.split();
         let world = self.network_of(way);
         let worker = Worker::new(world.now, &world.options, book, long, rng);
         world.seat_made(worker);
@@ -190,7 +191,8 @@ async fn read(client: &Client, topic: &'static str) -> Option<Vec<Job>> {
 
 /// Describes a job that has not ended. The answers may be outdated.
 async fn look(client: &Client) -> Option<Result<(), String>> {
-    let (jobs, letters) = (read(client, JOBS).await?, read(client, LETTERS).await?);
+    let jobs = read(client, JOBS).await?;
+    let letters = read(client, LETTERS).await?;
     let request = deliveries::describe([JOBS].into_iter());
     let group = ask!(client.line, Target::Coordinator(JOBS.into()), DescribeShareGroupOffsets, request).groups.pop()?;
     client.check(group.error_code)?;

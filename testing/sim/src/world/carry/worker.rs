@@ -33,8 +33,10 @@ pub(super) struct Worker {
 fn subscribed(now: Now, options: &Options, rng: &mut SeededRng) -> Result<ShareCore, ClientError> {
     let mut config = ShareConfig::new(BOOTSTRAP, JOBS);
     config.client = client_config(rng, "worker", options);
-    (config.client.request_timeout, config.client.retry_backoff) = (Duration::from_secs(1), Duration::from_millis(50));
-    (config.acknowledgement_mode, config.max_poll_records) = (AcknowledgementMode::Explicit, 1);
+    config.client.request_timeout = Duration::from_secs(1);
+    config.client.retry_backoff = Duration::from_millis(50);
+    config.acknowledgement_mode = AcknowledgementMode::Explicit;
+    config.max_poll_records = 1;
     let mut core = ShareCore::new(config, Random::new(rng.number()))?;
     core.subscribe(now, &[JOBS])?;
     Ok(core)
@@ -69,7 +71,8 @@ impl Worker {
             return Ok(Duration::from_millis(100));
         };
         let Some(record) = records.pop() else { return Ok(Duration::from_secs(1)) };
-        let (offset, value) = (record.offset, record.value.as_deref().and_then(decode).ok_or("a job is corrupt")?);
+        let offset = record.offset;
+        let value = record.value.as_deref().and_then(decode).ok_or("a job is corrupt")?;
         if record.timestamp > cx.now.wall {
             return Err(format!("job {offset} comes {} ms early", record.timestamp - cx.now.wall));
         }

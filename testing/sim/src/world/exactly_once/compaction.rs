@@ -37,10 +37,12 @@ impl World {
         view: &PartitionView,
         progress: Compacted,
     ) -> Result<(), String> {
-        let (partition, end, led) = (view.partition, view.log.log_end(), view.leader_epoch());
+        let partition = view.partition;
+        let end = view.log.log_end();
+        let led = view.leader_epoch();
         let seen = self.exactly_once.seen.entry((at, partition)).or_default();
-        let (before, previous_end) =
-            (std::mem::replace(&mut seen.progress, progress), std::mem::replace(&mut seen.end, end));
+        let before = std::mem::replace(&mut seen.progress, progress);
+        let previous_end = std::mem::replace(&mut seen.end, end);
         let has_led = std::mem::replace(&mut seen.led, led) == led && led.is_some();
         seen.highest_end = seen.highest_end.max(end);
         if end < previous_end {
@@ -98,14 +100,18 @@ impl World {
         view: &PartitionView,
         held: &[Batch],
     ) -> Vec<(&'static str, Result<(), String>)> {
-        let (machine, partition, start) = (&self.brokers[at], view.partition, view.log.local_start());
+        let machine = &self.brokers[at];
+        let partition = view.partition;
+        let start = view.log.local_start();
         // The write-ahead log records a reset before the old batches go.
         let raft = machine.process.as_deref().and_then(|process| process.consensus(partition));
         if raft.is_none_or(|raft| raft.status().is_busy) {
             return Vec::new();
         }
-        let (ledger, seen) = (&self.history.ledgers[part], self.exactly_once.seen.entry((at, partition)).or_default());
-        let (is_corrupted, mut found) = (machine.corrupted.contains(&partition), Vec::new());
+        let ledger = &self.history.ledgers[part];
+        let seen = self.exactly_once.seen.entry((at, partition)).or_default();
+        let is_corrupted = machine.corrupted.contains(&partition);
+        let mut found = Vec::new();
         // Reading the write-ahead log is slow. Only a repair lowers an offset of a log that keeps its end.
         if (is_corrupted || claims::check_gaps(ledger, start, held, &seen.durable).is_err())
             && let Ok(contents) = Wal::inspect(&machine.disk, Path::new(WAL_DIR))

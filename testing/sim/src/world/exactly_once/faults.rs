@@ -40,9 +40,12 @@ impl World {
             ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat => (0, true),
             _ => return false,
         };
-        let (rng, handling) = (&mut self.exactly_once.rng, self.options.delay.1 + 4 * self.options.flush_delay.1);
-        let (unseats, is_late) = (key != ApiKey::Produce && rng.chance(own.unseat_percent), rng.chance(late_percent));
-        let (moment, longest) = (rng.below(handling), rng.pick(&[1, 50_000, 300_000, 1_500_000]));
+        let rng = &mut self.exactly_once.rng;
+        let handling = self.options.delay.1 + 4 * self.options.flush_delay.1;
+        let unseats = key != ApiKey::Produce && rng.chance(own.unseat_percent);
+        let is_late = rng.chance(late_percent);
+        let moment = rng.below(handling);
+        let longest = rng.pick(&[1, 50_000, 300_000, 1_500_000]);
         let delay = rng.below(longest);
         if unseats {
             self.after(moment, Happening::Unseat(home(link)));
@@ -75,9 +78,11 @@ impl World {
     /// replace segments (compaction K11).
     pub(super) fn interrupt_swap(&mut self, at: usize) {
         let percent = self.options.exactly_once.as_ref().map_or(0, |own| own.interrupt_percent);
-        let (machine, rng) = (&self.brokers[at], &mut self.exactly_once.rng);
+        let machine = &self.brokers[at];
+        let rng = &mut self.exactly_once.rng;
         if self.phase == Phase::Safety && machine.may_restart() && rng.chance(percent) {
-            let (process, changes) = (machine.number(), rng.below(25));
+            let process = machine.number();
+            let changes = rng.below(25);
             self.arm_power(at, changes);
             self.after(10 * self.options.flush_delay.1, Happening::Crash { process, power: true });
         }
@@ -108,9 +113,11 @@ impl World {
     /// In some cases, cuts machine `at` off from the others until their sessions have ended. Returns whether it has.
     pub(super) fn cut_off(&mut self, at: usize) -> bool {
         let Some(options) = &self.options.exactly_once else { return false };
-        let (percent, cuts_coordinators) = (options.isolate_percent, options.cuts_coordinators);
+        let percent = options.isolate_percent;
+        let cuts_coordinators = options.cuts_coordinators;
         let (shortest, longest) = if cuts_coordinators { (1_300, 1_600) } else { (100, 600) };
-        let (now, own) = (self.micros(), &mut self.exactly_once);
+        let now = self.micros();
+        let own = &mut self.exactly_once;
         if self.phase != Phase::Safety || now < own.isolated_until || !own.rng.chance(percent) {
             return false;
         }
@@ -137,7 +144,8 @@ impl World {
             return;
         };
         self.exactly_once.aged += 1;
-        let (id, now) = (format!("aged-{}", self.exactly_once.aged), self.brokers[at].clock.now(self.micros()));
+        let id = format!("aged-{}", self.exactly_once.aged);
+        let now = self.brokers[at].clock.now(self.micros());
         if coordinator_partition(&id, topic.partition_count()) != Some(partition.partition) {
             return;
         }

@@ -78,7 +78,8 @@ impl World {
         }
         self.history.check(self.history.transactions.check_final());
         for (part, view) in self.leaders() {
-            let (start, deleted) = (view.log.log_start(), self.history.parts[&part].trim_acked);
+            let start = view.log.log_start();
+            let deleted = self.history.parts[&part].trim_acked;
             if start < deleted && self.history.ledgers.contains_key(&part) {
                 self.history.violated("acked", format!("{part} begins at {start}, but was deleted below {deleted}"));
             }

@@ -38,7 +38,8 @@ impl World {
         if !has_ledger(topic) {
             return;
         }
-        let (part, is_compacted) = (Part::new(&topic.name, partition.partition), topic.settings.compact);
+        let part = Part::new(&topic.name, partition.partition);
+        let is_compacted = topic.settings.compact;
         let Some(raft) = process.consensus(partition) else { return };
         let status = raft.status();
         // A replica with a failed disk or an unrepaired log may be wrong. Its intact batches still enter the ledger.
@@ -60,15 +61,16 @@ impl World {
             ("claims", waited),
             ("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final))),
         ];
-        let (start, high_watermark) = (view.log.log_start(), view.log.high_watermark());
+        let start = view.log.log_start();
+        let high_watermark = view.log.high_watermark();
         self.measure(at, &part, &view);
         found.push(("acked", self.raise_start(&part, partition, start)));
         let Some(ledger) = self.history.ledgers.get_mut(&part) else { return };
         // A replica that skips to the tail has the transactions of that offset before its high watermark is there.
         let is_skipping = status.is_busy && start.max(high_watermark) < view.log.local_start();
         if is_intact && high_watermark <= ledger.end && !is_skipping {
-            let (led, known) =
-                (view.leader_epoch().filter(|_| view.reports_latest()), view.log.known_last_stable_offset());
+            let led = view.leader_epoch().filter(|_| view.reports_latest());
+            let known = view.log.known_last_stable_offset();
             // A truncation lowers the log end offset at once, but forgets the transactions only when its job has run.
             let is_outdated = status.is_busy && known.is_none();
             let is_settled = led.is_some() || (high_watermark == view.log.log_end() && !is_outdated);
@@ -131,7 +133,9 @@ impl World {
     }
 
     fn is_scan_due(&mut self, at: usize, partition: TopicPartition, log: &LogView) -> bool {
-        let (now, size, high_watermark) = (self.micros(), log.size_bytes(), log.high_watermark());
+        let now = self.micros();
+        let size = log.size_bytes();
+        let high_watermark = log.high_watermark();
         let every = self.options.interval(SCAN_EVERY, 20 * SCAN_EVERY);
         let scan = self.exactly_once.scans.entry((at, partition)).or_default();
         let has_shrunk = size < std::mem::replace(&mut scan.size, size);
@@ -188,7 +192,8 @@ impl World {
     }
 
     fn enter(&mut self, part: &Part, batch: Batch) {
-        let (now, is_offsets) = (self.micros(), part.topic == CONSUMER_OFFSETS);
+        let now = self.micros();
+        let is_offsets = part.topic == CONSUMER_OFFSETS;
         let Batch { offsets, producer, sequence, kind, records, .. } = &batch;
         let ids: Vec<_> = records.iter().filter_map(|record| record.id).collect();
         self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
@@ -227,13 +232,16 @@ fn has_ledger(topic: &Topic) -> bool {
 /// Appends `batch` to the ledger of `part`, and checks the outcomes that it decides.
 fn append(history: &mut History, part: &Part, batch: Batch, now: Micros) {
     let Some(ledger) = history.ledgers.get_mut(part) else { return };
-    let (base, producer, kind) = (batch.offsets.start, batch.producer.id, batch.kind);
+    let base = batch.offsets.start;
+    let producer = batch.producer.id;
+    let kind = batch.kind;
     let ordered = sequences::check(ledger, &batch);
     if ordered == Ok(Order::Forgotten) {
         ledger.forgotten.insert(producer, base);
         history.reached.forgotten += 1;
     }
-    let (is_repeat, is_reopened) = (sequences::is_forgotten_repeat(ledger, &batch), ledger.is_reopened(producer));
+    let is_repeat = sequences::is_forgotten_repeat(ledger, &batch);
+    let is_reopened = ledger.is_reopened(producer);
     // A recovery commits its leader's tail, although the marker of a transaction there may be among the lost records.
     let is_revived = ledger.was_tiered && kind == Kind::Transactional && batch.epoch < ledger.valid_from;
     if is_reopened || is_revived {
@@ -242,7 +250,8 @@ fn append(history: &mut History, part: &Part, batch: Batch, now: Micros) {
         history.transactions.repeated(&batch.records);
         history.reached.excused += batch.records.len() as u64;
     }
-    let (decided, mut results) = (ledger.append(batch, now), Vec::new());
+    let decided = ledger.append(batch, now);
+    let mut results = Vec::new();
     if is_revived {
         ledger.excuse(base, Some(Excuse::Reopened));
     } else if is_repeat && !is_reopened {

@@ -45,7 +45,8 @@ struct Take {
 pub(super) async fn run(handle: Handle, own: JobsOptions, number: u64, mut rng: SeededRng) {
     let set_idle = |is_idle: bool| {
         handle.act(move |world| {
-            let (name, at) = (format!("worker {number}"), world.micros());
+            let name = format!("worker {number}");
+            let at = world.micros();
             let since = world.history.jobs.idle.remove(&name).unwrap_or(at);
             world.history.jobs.idle.extend(is_idle.then_some((name, since)));
         });
@@ -55,7 +56,8 @@ pub(super) async fn run(handle: Handle, own: JobsOptions, number: u64, mut rng: 
     while !handle.with(|world| world.history.jobs.is_over).await {
         let ttl_ms = rng.pick(&[None, Some(2 * own.lock_ms)]);
         let holder = LeaseCall::holder(ttl_ms.map(Duration::from_millis), rng.number().into());
-        let (ttl, max) = (1_000 * ttl_ms.unwrap_or(own.lock_ms), rng.pick(&[1, 1, 3]));
+        let ttl = 1_000 * ttl_ms.unwrap_or(own.lock_ms);
+        let max = rng.pick(&[1, 1, 3]);
         let interval = if rng.chance(20) { ttl * 5 / 4 } else { ttl / 3 };
         let take = Take { handle: handle.clone(), own, holder, max, began: handle.micros(), ttl, interval };
         let found = take.acquire(&mut rng).await;
@@ -77,7 +79,8 @@ impl Take {
     /// Asks the leaders in turn, and then waits at all of them. Returns `None` if that fails, or the workers pause.
     async fn acquire(&self, rng: &mut SeededRng) -> Option<Acquired> {
         let logs = self.handle.with(|world| requests::logs(world, JOBS).filter(|_| !world.history.jobs.is_paused));
-        let (logs, line) = (logs.await?, Line::open(&self.handle, Way::Here).await);
+        let logs = logs.await?;
+        let line = Line::open(&self.handle, Way::Here).await;
         source::cluster(&line).await.ok()?;
         let mut leaders = Vec::from_iter(logs.iter().map(|log| log.leader).collect::<BTreeSet<_>>());
         rng.shuffle(&mut leaders);
@@ -103,7 +106,8 @@ impl Take {
             .with_max_records(self.max)
             .with_topics(vec![FetchTopic::default().with_topic_id(id.0).with_partitions(rows.collect())]);
         let response = ask!(line, Target::Broker(leader), ShareFetch, request);
-        let (mut found, mut has_failed) = (Acquired::new(), response.error_code != 0);
+        let mut found = Acquired::new();
+        let mut has_failed = response.error_code != 0;
         for row in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let partition = TopicPartition::new(id, row.partition_index);
             has_failed |= row.error_code != 0;
@@ -169,8 +173,10 @@ impl Take {
     /// Renews a lease for `time`, even if it is lost. Returns `false` if the worker has to stop before.
     async fn hold(&self, place: Place, time: Micros, confirmed: Micros) -> bool {
         // The operator may double the locks' duration.
-        let (limit, longest) = (1_000 * self.own.max_lock_ms, 2_000 * self.own.lock_ms);
-        let (end, mut earliest) = (self.handle.micros() + time, (confirmed + self.ttl).min(self.began + limit));
+        let limit = 1_000 * self.own.max_lock_ms;
+        let longest = 2_000 * self.own.lock_ms;
+        let end = self.handle.micros() + time;
+        let mut earliest = (confirmed + self.ttl).min(self.began + limit);
         self.bound(place, earliest, confirmed + longest).await;
         loop {
             self.handle.sleep(end.saturating_sub(self.handle.micros()).clamp(1, self.interval)).await;

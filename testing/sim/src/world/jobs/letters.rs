@@ -25,7 +25,8 @@ impl Operator {
         self.ensure_letters().await;
         let (found, due) = self.handle.with(|world| (requests::logs(world, DEAD_LETTERS), world.now.wall)).await;
         let Some(all) = found else { return };
-        let (letters, log) = (self.rng.pick(&all), self.rng.pick(logs));
+        let letters = self.rng.pick(&all);
+        let log = self.rng.pick(logs);
         let plan = |conduct| Plan { key: 0, due, time: 1_000, conduct };
         if self.rng.chance(50) {
             // This job dies at about the time of the command.
@@ -89,7 +90,8 @@ impl Operator {
     }
 
     async fn change_letters(&mut self, command: Command, undo: Option<Command>) {
-        let (is_forced, is_calm) = (self.rng.chance(40), self.own.is_calm);
+        let is_forced = self.rng.chance(40);
+        let is_calm = self.own.is_calm;
         if is_forced {
             self.require(&Command::Set(Letters, GUARD, "false".to_owned())).await;
         }
@@ -125,7 +127,8 @@ impl Operator {
         if is_calm {
             self.handle.act(|world| {
                 let letters = &mut world.history.jobs.letters;
-                (letters.is_exposed, letters.is_doomed) = (false, false);
+                letters.is_exposed = false;
+                letters.is_doomed = false;
             });
         }
     }
@@ -147,7 +150,8 @@ fn harms(command: &Command, partition: TopicPartition, offset: Offset) -> bool {
 
 /// Tells the checker what `command` may do. Returns `None` if it harms no letter, and else whether it must be refused.
 fn permit(jobs: &mut Jobs, command: &Command, is_forced: bool) -> Option<bool> {
-    let (letters, is_calm) = (&mut jobs.letters, jobs.own.is_calm);
+    let letters = &mut jobs.letters;
+    let is_calm = jobs.own.is_calm;
     let deletes = matches!(command, Command::DeleteTopic(_));
     letters.is_doomed |= deletes && (is_forced || !is_calm);
     letters.is_exposed |=

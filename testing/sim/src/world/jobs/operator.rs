@@ -108,7 +108,8 @@ impl Operator {
     }
 
     fn draw_job(&mut self, wall: Timestamp) -> Plan {
-        let (own, rng) = (self.own, &mut self.rng);
+        let own = self.own;
+        let rng = &mut self.rng;
         let is_slow = self.slow_jobs > 0 && rng.chance(15);
         self.slow_jobs -= u64::from(is_slow);
         let time = match is_slow {
@@ -134,7 +135,8 @@ impl Operator {
         let conduct = if self.own.is_ordered { Conduct::Succeeds } else { Conduct::Fails(1) };
         let mut plans = vec![Plan { key: 5, due: wall, time: 1_000, conduct }; usize::from(floods) * (MAX_LOCKS + 20)];
         if let Some(first) = plans.first_mut().filter(|_| self.own.is_ordered) {
-            (first.time, self.slow_jobs) = (1_000 * self.own.longest_ms, self.slow_jobs - 1);
+            first.time = 1_000 * self.own.longest_ms;
+            self.slow_jobs = self.slow_jobs - 1;
         }
         for _ in 0..self.rng.pick(&[1, 1, 3, 8]) {
             plans.push(self.draw_job(wall));
@@ -168,7 +170,8 @@ impl Operator {
 
     /// Draws a command, and for a harmful setting also the command that restores it.
     fn draw_command(&mut self, logs: &[Log]) -> (Command, Option<Command>) {
-        let (own, rng) = (self.own, &mut self.rng);
+        let own = self.own;
+        let rng = &mut self.rng;
         let log = rng.pick(logs);
         let offset = rng.between(0, log.end.cast_unsigned()).cast_signed();
         let command = match rng.below(if own.is_calm { 17 } else { 14 }) {
@@ -209,7 +212,8 @@ impl Operator {
     /// Draws a command that only wide runs have. Under faults, a harmful setting could come after its undoing.
     async fn draw_wide_command(&mut self, logs: &[Log]) -> (Command, Option<Command>) {
         let is_tiered = self.handle.with(|world| Some(world.newest.as_deref()?.topic(JOBS)?.is_tiered())).await;
-        let (own, is_tiered) = (self.own, is_tiered == Some(true));
+        let own = self.own;
+        let is_tiered = is_tiered == Some(true);
         if own.has_store && (own.is_calm || !is_tiered) && self.rng.chance(60) {
             return (Command::Tier(!is_tiered), None);
         }
@@ -312,7 +316,8 @@ impl World {
     /// Stops or starts the workers, since only an empty group can be moved or deleted.
     fn pause_workers(&mut self, is_paused: bool) {
         let jobs = &mut self.history.jobs;
-        (jobs.is_paused, jobs.exceptions.resets) = (is_paused, is_paused || !jobs.own.is_calm);
+        jobs.is_paused = is_paused;
+        jobs.exceptions.resets = is_paused || !jobs.own.is_calm;
         for seat in 0..self.seats.len() {
             self.with_client(seat, |_| {});
         }

@@ -111,7 +111,8 @@ pub(super) fn logs(world: &World, name: &'static str) -> Option<Vec<Log>> {
         let partition = TopicPartition::new(topic.id, number);
         let led = world.brokers.iter().filter_map(|machine| {
             let view = machine.process.as_deref()?.view(partition)?;
-            let (end, epoch) = (view.log.high_watermark(), view.leader_epoch()?);
+            let end = view.log.high_watermark();
+            let epoch = view.leader_epoch()?;
             Some(Log { partition, end, leader: machine.broker.0, name, epoch })
         });
         led.max_by_key(|log| log.epoch)
@@ -249,7 +250,8 @@ async fn replace(handle: &Handle) -> Code {
 pub(super) async fn produce(handle: &Handle, log: Log, jobs: &BTreeMap<Value, Plan>, queue: Option<&str>) -> Code {
     let mut batch = BatchBuilder::new(jobs.values().next()?.due, Codec::None);
     for (value, plan) in jobs {
-        let (key, value) = (encode(plan.key, 0), encode(*value, 100));
+        let key = encode(plan.key, 0);
+        let value = encode(*value, 100);
         let headers = queue.map(|queue| (REDRIVE_GROUP.as_bytes(), Some(queue.as_bytes()))).into_iter();
         batch.append(plan.due, &RecordFields { key: Some(&key[..]), value: Some(&value[..]), headers });
     }

@@ -23,7 +23,8 @@ fn divide(settings: Settings) -> (Settings, Settings) {
 }
 
 pub(in crate::world) async fn send_through_upgrade(handle: Handle, own: JobsOptions, rng: SeededRng) {
-    let ((new_of_group, group), (new_of_topic, topic)) = (divide(own.group()), divide(own.topic()));
+    let (new_of_group, group) = divide(own.group());
+    let (new_of_topic, topic) = divide(own.topic());
     let letters = [("errors.deadletterqueue.group.enable", "true".to_owned()), ("flush.messages", "1".to_owned())];
     ensure(&handle, SLOW_LETTERS, 1, &letters).await;
     while set(&handle, SlowGroup, &group).await != DONE {

@@ -186,7 +186,8 @@ impl World {
 
     /// Cuts one or two machines off from all others, unless a route is blocked already.
     fn isolate(&mut self) {
-        let (first, other) = (self.any_machine(), self.any_machine());
+        let first = self.any_machine();
+        let other = self.any_machine();
         let group = [first, self.fault_rng.pick(&[first, other])];
         if self.wires.are_open() {
             self.block(
@@ -262,7 +263,8 @@ impl World {
         if !machine.may_restart() || machine.paused.is_some() {
             return;
         }
-        (machine.is_upgraded, machine.was_upgraded) = (is_upgraded, true);
+        machine.is_upgraded = is_upgraded;
+        machine.was_upgraded = true;
         let level = self.options.old_level();
         if is_upgraded && self.newest.as_ref().is_some_and(|image| image.membership().feature_level == level) {
             self.operator.changes.upgrades[usize::from(level)] += 1;

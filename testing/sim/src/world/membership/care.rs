@@ -202,7 +202,8 @@ impl World {
     /// Describes the first change of membership that has not ended.
     pub(in crate::world) fn unsettled_membership(&self) -> Option<String> {
         let image = self.newest.as_deref().filter(|_| self.options.membership.is_some())?;
-        let (membership, acceptors) = (image.membership(), image.acceptors());
+        let membership = image.membership();
+        let acceptors = image.acceptors();
         if let Some(operation) = membership.operations.values().next() {
             return Some(format!("{operation:?} has not ended: {:?}", self.progress_of(operation.number)));
         }

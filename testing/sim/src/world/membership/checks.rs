@@ -31,9 +31,12 @@ impl World {
     /// Checks the change of the metadata from `before` to `image`, the newest state that any broker has applied.
     pub(in crate::world) fn watch_membership(&mut self, before: Option<&Image>, image: &Image) {
         let Some(before) = before.filter(|_| self.options.membership.is_some()) else { return };
-        let (membership, brokers) = (image.membership(), image.brokers().keys());
+        let membership = image.membership();
+        let brokers = image.brokers().keys();
         let acceptors: Vec<i32> = image.acceptors().iter().map(|acceptor| acceptor.broker.0).collect();
-        let (epoch, admitted, operations) = (image.epoch(), membership.admitted.keys(), membership.operations.values());
+        let epoch = image.epoch();
+        let admitted = membership.admitted.keys();
+        let operations = membership.operations.values();
         self.trace.line(
             self.now.instant.as_micros(),
             format_args!("epoch {epoch}: {brokers:?}, acceptors {acceptors:?}, admitted {admitted:?}, {operations:?}"),
@@ -58,7 +61,8 @@ impl World {
     }
 
     fn count_changes(&mut self, before: &Image, image: &Image) {
-        let (changes, membership) = (&mut self.operator.changes, image.membership());
+        let changes = &mut self.operator.changes;
+        let membership = image.membership();
         changes.joins += image.brokers().keys().filter(|id| before.broker(**id).is_none()).count() as u64;
         changes.removals += before.brokers().keys().filter(|id| image.broker(**id).is_none()).count() as u64;
         changes.acceptors += u64::from(before.acceptors() != image.acceptors());
@@ -152,7 +156,8 @@ impl World {
         waits.extend(self.members_where(|_| true).into_iter().flat_map(|at| self.machine_waits(at, &image)));
         waits.extend(self.operator.probes.iter().map(|token| (Wait::Decision(*token), "a command waits".to_owned())));
         for operation in image.membership().operations.values() {
-            let (number, moved) = (operation.number, operation.moved);
+            let number = operation.number;
+            let moved = operation.moved;
             let progress = self.progress_of(number);
             if progress.as_ref().is_none_or(|progress| progress.waits_for.is_none()) {
                 waits.push((Wait::SilentOperation(number, moved), format!("{operation:?} stalls with {progress:?}")));

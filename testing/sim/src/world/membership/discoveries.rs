@@ -153,10 +153,12 @@ impl World {
     }
 
     fn end_discovery(&mut self, at: usize, number: u64, answers: Answers) {
-        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let moment = self.micros();
+        let machine = &mut self.brokers[at];
         let Some((token, address)) = machine.discovery_state.discoveries.remove(&number) else { return };
         let verdicts = answers.iter().flatten().filter_map(Answer::bound).map(|bound| &bound.verdict);
-        let (verdicts, failure): (Vec<_>, _) = (verdicts.collect(), answers.as_ref().err());
+        let verdicts: Vec<_> = verdicts.collect();
+        let failure = answers.as_ref().err();
         self.trace.line(moment, format_args!("{} has asked {address}: {verdicts:?} {failure:?}", machine.peer));
         let (Some((_, address_finder)), Some(process)) =
             (&mut machine.discovery_state.bound, machine.process.as_deref())
@@ -184,7 +186,8 @@ impl World {
     }
 
     fn greet(&mut self, at: usize) {
-        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let moment = self.micros();
+        let machine = &mut self.brokers[at];
         let (Some((_, address_finder)), Some(process)) =
             (&mut machine.discovery_state.bound, machine.process.as_deref())
         else {
@@ -194,8 +197,8 @@ impl World {
         if process.image().membership().has_removed(process.key().directory) && self.fault_rng.chance(50) {
             return self.retire(at);
         }
-        let (due, discovery) =
-            (address_finder.due(machine.clock.now(moment).instant, process.directory()), address_finder.discovery());
+        let due = address_finder.due(machine.clock.now(moment).instant, process.directory());
+        let discovery = address_finder.discovery();
         self.queue.push(moment + GREET, Happening::DiscoveryEvent(process.number(), Box::new(DiscoveryEvent::Greet)));
         for address in due {
             self.discovery(at, 0, address, discovery.clone());

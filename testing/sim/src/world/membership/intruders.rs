@@ -48,7 +48,8 @@ impl World {
         let is_settled = self.members().all(|machine| machine.key.is_some() && machine.is_upgraded);
         let Some(at) = self.spare().filter(|_| is_settled && self.is_known_to_all(original)) else { return };
         let Some((_, disk)) = self.operator.copy.take() else { return };
-        (self.brokers[at].disk, self.brokers[at].broker) = (disk, key.broker);
+        self.brokers[at].disk = disk;
+        self.brokers[at].broker = key.broker;
         self.operator.changes.intruders += 1;
         self.enlist_with(at, Duty::Intruder, self.brokers[original].entry.clone());
     }

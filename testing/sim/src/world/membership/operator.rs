@@ -59,7 +59,8 @@ impl World {
     /// Gives `command` to the metadata core on machine `at`. Returns its token.
     pub(super) fn give_command(&mut self, at: usize, command: Command) -> u64 {
         self.operator.last_token += 1;
-        let (token, process) = (self.operator.last_token, self.brokers[at].number());
+        let token = self.operator.last_token;
+        let process = self.brokers[at].number();
         self.trace.line(self.micros(), format_args!("command {token} for {}: {command:?}", self.brokers[at].broker));
         let event = MetadataEvent::Command { from: ReplyTo { caller: CALLER, token }, command };
         self.after(0, Happening::Broker(process, Event::Message(event.into())));

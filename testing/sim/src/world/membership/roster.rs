@@ -15,7 +15,8 @@ impl World {
     /// Decides how the first brokers start. The other machines are spare.
     pub(in crate::world) fn prepare_roster(&mut self) {
         let Some(membership) = &self.options.membership else { return };
-        let (first, origin) = (membership.first, membership.origin);
+        let first = membership.first;
+        let origin = membership.origin;
         let peers: Vec<PeerAddress> = self.brokers[..first].iter().map(|machine| machine.peer.clone()).collect();
         let is_ring = self.fault_rng.chance(30);
         let has_file = matches!(origin, Origin::File | Origin::OldRelease);
@@ -30,7 +31,8 @@ impl World {
                 Origin::Seeds => Entry::Join { seeds: peers.clone(), id: None },
             };
             if at >= first {
-                (machine.duty, machine.off) = (Duty::Spare, true);
+                machine.duty = Duty::Spare;
+                machine.off = true;
             }
             if at >= first || matches!(machine.entry, Entry::Join { .. }) {
                 machine.broker = NO_BROKER;
@@ -67,19 +69,26 @@ impl World {
     pub(super) fn enlist_with(&mut self, at: usize, duty: Duty, entry: Entry) {
         self.trace.line(self.micros(), format_args!("machine {} is a {duty:?}: {entry:?}", at + 1));
         let machine = &mut self.brokers[at];
-        (machine.duty, machine.entry, machine.is_upgraded) = (duty, entry, true);
+        machine.duty = duty;
+        machine.entry = entry;
+        machine.is_upgraded = true;
         let delay = self.fault_rng.between(1, 50_000);
         self.after(delay, Happening::Start(at));
     }
 
     /// Switches machine `at` off, and destroys its disk.
     pub(super) fn retire(&mut self, at: usize) {
-        let (broker, duty) = (self.brokers[at].broker, self.brokers[at].duty);
+        let broker = self.brokers[at].broker;
+        let duty = self.brokers[at].duty;
         let disk = SimDisk::new(self.fault_rng.number(), self.plan.clone());
         self.swap(at, disk);
         let machine = &mut self.brokers[at];
-        (machine.duty, machine.broker, machine.off, machine.image) = (Duty::Spare, NO_BROKER, true, None);
-        (machine.power_armed, machine.disk_hangs_until) = (false, 0);
+        machine.duty = Duty::Spare;
+        machine.broker = NO_BROKER;
+        machine.off = true;
+        machine.image = None;
+        machine.power_armed = false;
+        machine.disk_hangs_until = 0;
         machine.corrupted.clear();
         machine.segment_copies.clear();
         if duty == Duty::Member {

@@ -63,7 +63,9 @@ impl World {
     fn start_unformatted(&mut self, at: usize, number: u64, unformatted: joining::Unformatted) {
         let machine = &mut self.brokers[at];
         let Entry::Join { seeds, id } = machine.entry.clone() else { return };
-        let (directory, names, address) = (unformatted.directory_id, unformatted.names, machine.peer.clone());
+        let directory = unformatted.directory_id;
+        let names = unformatted.names;
+        let address = machine.peer.clone();
         let new_cluster_id = format!("cluster-{:x}", self.rng.number());
         let core = Joiner::new(JoinOptions { directory, names, address, id, seeds, new_cluster_id });
         machine.unformatted = Some(Unformatted { number, core, directory, timer: Instant::NEVER });
@@ -79,7 +81,8 @@ impl World {
     }
 
     pub(super) fn step_unformatted(&mut self, at: usize, event: JoinEvent) {
-        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let moment = self.micros();
+        let machine = &mut self.brokers[at];
         let Some(unformatted) = &mut machine.unformatted else { return };
         let mut effects = Vec::new();
         unformatted.core.step(machine.clock.now(moment), event, &mut effects);
@@ -91,7 +94,8 @@ impl World {
     }
 
     fn carry_out(&mut self, at: usize, effect: JoinEffect) -> Result<(), DiskError> {
-        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let moment = self.micros();
+        let machine = &mut self.brokers[at];
         let Some(unformatted) = &mut machine.unformatted else { return Ok(()) };
         match effect {
             JoinEffect::DiscoveryRequest { token, to, discovery } => self.discovery(at, token, to, discovery),
@@ -101,7 +105,8 @@ impl World {
                 joining::store_unformatted(&machine.disk, named)?;
             }
             JoinEffect::Bind(binding) => {
-                let (number, directory) = (unformatted.number, unformatted.directory);
+                let number = unformatted.number;
+                let directory = unformatted.directory;
                 self.bind(at, number, directory, binding)?;
             }
             JoinEffect::GiveUp(why) => self.history.violated("joined", format!("{} gives up: {why}", machine.peer)),
@@ -132,7 +137,8 @@ impl World {
         let joined = Joined { broker_id: broker, founder, founders: founders.into_iter().map(stored).collect() };
         let machine = &mut self.brokers[at];
         joining::bind(&machine.disk, directory, cluster_id, joined)?;
-        (machine.broker, machine.unformatted) = (broker, None);
+        machine.broker = broker;
+        machine.unformatted = None;
         machine.discovery_state.close();
         self.start_bound(at, number, contacts);
         Ok(())

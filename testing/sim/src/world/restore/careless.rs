@@ -97,7 +97,8 @@ pub(in crate::world) async fn err_through_upgrade(handle: Handle) {
     let mistake = |world: &mut World| world.rng.pick(&ACTIONS[..MISTAKES]);
     let saved = operator.fill(late).await;
     while !handle.with(|world| world.has_upgraded()).await {
-        let (last, action) = (operator.fill(early).await, handle.with(mistake).await);
+        let last = operator.fill(early).await;
+        let action = handle.with(mistake).await;
         operator.step(action, early, last, 0).await;
         handle.act(|world| world.history.coverage.count(Case::EarlyMistake, world.may_return()));
         handle.pause(1_500_000).await;
@@ -118,7 +119,8 @@ pub(in crate::world) async fn err_through_upgrade(handle: Handle) {
 async fn write(client: &Client, topic: &'static str) -> Option<Offset> {
     // An earlier deletion may have taken effect only now.
     create(&client.handle, topic, 1).await;
-    let (place, values) = ((topic, 0), client.handle.with(|world| [(); 4].map(|()| world.rng.number())).await);
+    let place = (topic, 0);
+    let values = client.handle.with(|world| [(); 4].map(|()| world.rng.number())).await;
     let mut producer = client.producer(NAME).await?;
     client.begin(&producer, [place]).await?;
     client.send(place, &values[..2], Some(&mut producer)).await?;
@@ -221,7 +223,8 @@ impl Careless {
     }
 
     async fn check(&self, content: &Content, topic: &str, name: &'static str, id: TopicId) -> Result<(), String> {
-        let (handle, log) = (&self.handle, content.log(topic, 0));
+        let handle = &self.handle;
+        let log = content.log(topic, 0);
         let served = persist(handle, async |client| read(client, name, id, log.offsets.start).await).await;
         log.check_served(&served, topic == COMPACTED)?;
         let offsets = content.groups().remove(NAME).unwrap_or_default().offsets;

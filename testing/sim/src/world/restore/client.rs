@@ -134,8 +134,8 @@ impl Client {
 
     /// Appends `values`, in the transaction of `producer` if there is one. Returns the offset of the first.
     pub(super) async fn send(&self, place: Place, values: &[Value], producer: Option<&mut Producer>) -> Option<Offset> {
-        let (mut batch, name) =
-            (BatchBuilder::new(self.wall().await, Codec::None), producer.as_ref().map(|it| it.name));
+        let mut batch = BatchBuilder::new(self.wall().await, Codec::None);
+        let name = producer.as_ref().map(|it| it.name);
         if let Some(Producer { id, sequences, .. }) = producer {
             let sequence = sequences.entry(place).or_default();
             batch = batch.producer(id.0, id.1, *sequence).transactional();
@@ -212,7 +212,8 @@ impl Client {
     /// Adds an offset to the transaction. The group has the name of the producer.
     pub(super) async fn commit_in(&self, producer: &Producer, place: Place, offset: Offset) -> Option<()> {
         let (topic, partition) = place;
-        let (name, id) = (producer.name, producer.id);
+        let name = producer.name;
+        let id = producer.id;
         let request = AddOffsetsToTxnRequest::default().with_transactional_id(text(name).into());
         let request = request.with_group_id(text(name).into()).with_producer_id(id.0.into()).with_producer_epoch(id.1);
         self.check(ask!(self.line, Target::TransactionCoordinator(name.into()), AddOffsetsToTxn, request).error_code)?;
@@ -259,7 +260,8 @@ impl Client {
             self.violated("restored", format!("{place:?} lacks the offset {from}, which is yet to be read"));
         }
         self.check(row.error_code)?;
-        let (mut bytes, mut aborted) = (row.records.unwrap_or_default(), row.aborted_transactions.unwrap_or_default());
+        let mut bytes = row.records.unwrap_or_default();
+        let mut aborted = row.aborted_transactions.unwrap_or_default();
         let mut read =
             Read { records: Vec::new(), next: (from, -1), high_watermark: row.high_watermark, is_last: false };
         let mut skipped = BTreeSet::new();
@@ -276,7 +278,8 @@ impl Client {
             bytes.advance(header.size());
         }
         let count = read.records.len() as u64;
-        let (partition, next) = (TopicPartition::new(TopicId(id), place.1), read.next.0);
+        let partition = TopicPartition::new(TopicId(id), place.1);
+        let next = read.next.0;
         let is_last = self.handle.with(move |world| {
             world.history.reads += count;
             let mut views = world.brokers.iter().filter_map(|machine| machine.process.as_deref()?.view(partition));

@@ -46,7 +46,8 @@ impl Broker {
     /// Notes that the point at `path` must have all that was acknowledged before its time.
     fn promise(&self, path: &str, bytes: &[u8]) -> Option<()> {
         let point = Backup::decode(bytes).ok()?;
-        let (path, began) = (path.to_owned(), *self.moments.borrow().get(&point.taken_at)?);
+        let path = path.to_owned();
+        let began = *self.moments.borrow().get(&point.taken_at)?;
         self.host.handle.act(move |world| {
             let own = &mut world.restore;
             // With `remote.backup.all.enable`, a new cluster takes points before its restore begins.
@@ -122,7 +123,8 @@ impl millrace_backup::Host for Broker {
         {
             self.promise(path, &parts.concat());
         }
-        let (process, (sender, receiver)) = (self.host.process, std::sync::mpsc::channel());
+        let process = self.host.process;
+        let (sender, receiver) = std::sync::mpsc::channel();
         let call = millrace_tier::Call::new(Lane::Control, request, move |outcome| drop(sender.send(outcome)));
         self.host
             .handle

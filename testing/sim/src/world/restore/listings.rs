@@ -28,7 +28,8 @@ impl Listings {
         match request {
             Request::Put(path, _) if !store.objects.contains_key(path) => self.created.push(path.clone()),
             Request::List { .. } if percent > 0 && self.rng.chance(percent) => {
-                let (right, wrong) = (store.call(request), self.lie(store, request));
+                let right = store.call(request);
+                let wrong = self.lie(store, request);
                 self.has_lied |= right != wrong;
                 return wrong;
             }

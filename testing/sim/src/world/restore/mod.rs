@@ -113,7 +113,8 @@ impl World {
         let is_careless = self.options.restore.is_some_and(|own| own.is_careless);
         let reuses_id = is_careless && !self.restore.reuses_id && self.rng.chance(15);
         let takes_over = !reuses_id && self.rng.chance(50);
-        let (seed, earlier) = (self.rng.number(), self.report(0));
+        let seed = self.rng.number();
+        let earlier = self.report(0);
         let mut next = Self::new(seed, SeededRng::new(seed), self.options.clone(), Trace::new(print));
         let Restore { mut truth, listings, .. } = take(&mut self.restore);
         truth.losses += usize::from(!reuses_id);
@@ -121,7 +122,8 @@ impl World {
         // The new cluster begins an hour later.
         next.ahead = self.ahead + 3_600_000;
         next.brokers.iter_mut().for_each(|machine| machine.clock.ahead = next.ahead);
-        (next.cluster.id, next.tiering.store) = (CLUSTERS[truth.losses], take(&mut self.tiering.store));
+        next.cluster.id = CLUSTERS[truth.losses];
+        next.tiering.store = take(&mut self.tiering.store);
         next.restore = Restore { listings, earlier, truth, reuses_id, takes_over, ..Restore::default() };
         next.history.check(self.history.violation().cloned().map_or(Ok(()), Err));
         while let Some((_, happening)) = self.queue.pop() {

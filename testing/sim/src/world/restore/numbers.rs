@@ -55,7 +55,8 @@ pub(super) fn has(registry: &mut Registry, id: Id, schema: Value) -> bool {
 }
 
 async fn append(client: &Client, registry: &mut Registry, plan: &Plan) -> Option<()> {
-    let (at, wall) = (Some(plan.at), client.wall().await);
+    let at = Some(plan.at);
+    let wall = client.wall().await;
     let batch = plan
         .records
         .iter()
@@ -78,7 +79,8 @@ async fn append(client: &Client, registry: &mut Registry, plan: &Plan) -> Option
 
 /// Registers new schemas as the leader of `_schemas` does, and uses each at once.
 pub(super) async fn register(client: &Client) -> Option<()> {
-    let (mut registry, epoch) = (Registry::default(), client.cluster.topics.get(SCHEMAS)?.leaders.first()?.epoch);
+    let mut registry = Registry::default();
+    let epoch = client.cluster.topics.get(SCHEMAS)?.leaders.first()?.epoch;
     catch_up(client, &mut registry).await?;
     // Without recorded ranges, as after a backup of an earlier release, the generation alone must keep the ids apart.
     let ranges = registry.view().id_ranges(SchemaIdRanges::default(), Some(epoch));
@@ -101,7 +103,8 @@ pub(super) async fn register(client: &Client) -> Option<()> {
 }
 
 async fn write(client: &Client, writes: &[Write]) -> Option<Result<Offset, ClientError>> {
-    let (store, (leader, id)) = (TopicPartition::new(LOCKS.0, 0), client.leader(LOCKS)?);
+    let store = TopicPartition::new(LOCKS.0, 0);
+    let (leader, id) = client.leader(LOCKS)?;
     let request =
         kv::produce_request(&store, writes, ProducerStamp::NONE, client.wall().await, Duration::from_millis(500));
     let mut request = request.ok()?;

@@ -25,7 +25,8 @@ pub(super) const IN_TURN: ParallelFor<'static> = &|_, count, work| (0..count).tr
 
 impl World {
     pub(super) fn start_restorer(&self, own: RestoreOptions) {
-        let (handle, losses) = (&self.tasks.handle, self.restore.truth.losses);
+        let handle = &self.tasks.handle;
+        let losses = self.restore.truth.losses;
         if self.restore.reuses_id {
             return handle.spawn(Owner::Run("the cluster with the old id"), reuse_id(handle.clone()));
         }
@@ -37,7 +38,9 @@ impl World {
 
     /// Runs a part of the command. No time passes, and a call fails only after all its retries.
     fn with_archive<T>(&mut self, part: impl FnOnce(Archive<'_>) -> Result<T, Error>) -> Option<T> {
-        let (percent, takes_over, own) = (self.listing_faults(), self.restore.takes_over, self.cluster.id);
+        let percent = self.listing_faults();
+        let takes_over = self.restore.takes_over;
+        let own = self.cluster.id;
         let state = Mutex::new((&mut self.tiering.store, &mut self.restore.listings));
         let result = part(Archive(&|request: &Request| {
             assert!(takes_over || !is_foreign_write(request, own), "a copy changes its source: {request}");
@@ -60,8 +63,10 @@ impl World {
     }
 
     fn read_source(&mut self, present: Present) -> Option<Plan> {
-        let (lost, into) = (CLUSTERS[self.restore.truth.source], self.cluster.id);
-        let (from, nonce) = (cluster_folder(lost), self.restore.takes_over.then(|| self.rng.number()));
+        let lost = CLUSTERS[self.restore.truth.source];
+        let into = self.cluster.id;
+        let from = cluster_folder(lost);
+        let nonce = self.restore.takes_over.then(|| self.rng.number());
         let mut source = self.with_archive(|archive| Source::read(archive, &from, into, None, nonce))?;
         let folder = BackupFolder::Points.of(&from);
         let newest = stored::paths(&self.tiering.store, &folder).filter(|path| path.ends_with("json")).last();

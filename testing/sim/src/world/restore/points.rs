@@ -91,7 +91,8 @@ impl World {
         if self.was_upgrading(point.taken_at) || self.points().next_back().is_none_or(|(newest, _)| newest != path) {
             return Ok(());
         }
-        let (points, coverage) = (&mut self.restore.truth.points, &mut self.history.coverage);
+        let points = &mut self.restore.truth.points;
+        let coverage = &mut self.history.coverage;
         let content = Content::read(point, &self.tiering.store, &mut points.decoded)?;
         let [readings, positions] = [READINGS, POSITIONS].map(|(topic, number)| {
             content.log(topic, number).committed().map(|record| record.value.as_deref()).collect::<BTreeSet<_>>()
@@ -133,7 +134,8 @@ impl World {
 }
 
 fn drill(store: &mut MemoryStore, scratch: &mut MemoryStore, cluster: &str, path: &str) -> Result<Plan, Error> {
-    let (store, scratch) = (Mutex::new(store), Mutex::new(scratch));
+    let store = Mutex::new(store);
+    let scratch = Mutex::new(scratch);
     let from = Archive(&|request: &Request| {
         assert!(matches!(request, Request::Get(..) | Request::List { .. }), "a drill changes its source: {request}");
         store.lock().unwrap_or_else(PoisonError::into_inner).call(request)

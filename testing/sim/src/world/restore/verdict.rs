@@ -24,7 +24,8 @@ async fn read_all(client: &Client, place: Place) -> Option<Vec<Value>> {
 }
 
 pub(super) async fn judge(client: &Client) -> Option<()> {
-    let (orders, copies) = (read_all(client, ORDERS[1]).await?, read_all(client, COPIES).await?);
+    let orders = read_all(client, ORDERS[1]).await?;
+    let copies = read_all(client, COPIES).await?;
     for place in INVOICES {
         let invoices = read_all(client, place).await?;
         if invoices != orders {
@@ -34,7 +35,8 @@ pub(super) async fn judge(client: &Client) -> Option<()> {
     if let Some(order) = orders.iter().find(|order| !copies.contains(order)) {
         client.violated("restored", format!("the order {order} has no copy"));
     }
-    let (events, mut registry) = (read_all(client, EVENTS).await?, Registry::default());
+    let events = read_all(client, EVENTS).await?;
+    let mut registry = Registry::default();
     numbers::catch_up(client, &mut registry).await?;
     client.handle.act(move |world| {
         world.run_drills(100);

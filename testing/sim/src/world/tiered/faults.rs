@@ -16,7 +16,8 @@ impl World {
     /// In some cases, cuts off the leader on machine `at` that makes `request`. The news of its lost sessions is
     /// delayed, so it works beside its successor. Returns the time for which the request is held back.
     pub(super) fn depose(&mut self, at: usize, request: &Request) -> Micros {
-        let (now, percent) = (self.micros(), self.options.tiered.map_or(0, |own| own.depose_percent));
+        let now = self.micros();
+        let percent = self.options.tiered.map_or(0, |own| own.depose_percent);
         let (Request::Put(path, _) | Request::List { folder: path, .. }) = request else { return 0 };
         let is_due = self.phase == Phase::Safety && now >= self.tiering.deposed_until;
         let Some((partition, _)) = self.tiering.owner(path).filter(|_| is_due && self.tiering.rng.chance(percent))
@@ -50,7 +51,8 @@ impl World {
 
     /// Schedules the steps of a forced recovery (rule R15). The last one ends the faults.
     pub(in crate::world) fn plan_recovery(&mut self) {
-        let (at, behind) = (self.any_machine(), self.tiering.rng.between(200_000, 900_000));
+        let at = self.any_machine();
+        let behind = self.tiering.rng.between(200_000, 900_000);
         let lost = behind + self.tiering.rng.between(200_000, 800_000);
         self.after(behind, Happening::Recovery(at, Recovery::FallBehind));
         self.after(lost, Happening::Recovery(at, Recovery::LoseMajority));

@@ -49,7 +49,8 @@ impl World {
 
     fn draw_store_fault(&mut self, percent: u64) -> Option<Fault> {
         use Fault::{FailsAfter, FailsBefore, FlipsBit, GoesDown, LandsLate, LandsTwice, SlowAnswer, SlowCall};
-        let (is_down, rng) = (self.micros() < self.tiering.down_until, &mut self.tiering.rng);
+        let is_down = self.micros() < self.tiering.down_until;
+        let rng = &mut self.tiering.rng;
         (self.phase == Phase::Safety && (is_down || rng.chance(percent))).then(|| match is_down {
             true => FailsBefore,
             false if rng.chance(4) => GoesDown,
@@ -60,7 +61,8 @@ impl World {
     /// Handles a `call` of `process` that has reached the store.
     pub(in crate::world) fn serve_call(&mut self, process: u64, call: Call) {
         let Some(own) = self.options.tiered else { return };
-        let (now, fault) = (self.micros(), self.draw_store_fault(own.fault_percent));
+        let now = self.micros();
+        let fault = self.draw_store_fault(own.fault_percent);
         self.trace.line(now, format_args!("store {call:?} of process {process}, fault {fault:?}"));
         self.history.coverage.count(Case::Fault, fault.is_some());
         let longest = self.tiering.rng.pick(&[LONGEST / 10, LONGEST]);

@@ -16,7 +16,8 @@ use crate::world::World;
 impl World {
     /// Describes work of tiered storage that is not done yet.
     pub(in crate::world) fn unfinished_tiering(&self) -> Option<String> {
-        let (image, own) = (self.options.tiered.and(self.newest.as_deref())?, &self.tiering);
+        let image = self.options.tiered.and(self.newest.as_deref())?;
+        let own = &self.tiering;
         if self.micros() <= own.late_until {
             return Some("a call is on its way to the store".to_owned());
         }
@@ -38,7 +39,8 @@ impl World {
             }
             let behind = self.brokers.iter().find_map(|machine| {
                 let view = machine.process.as_deref()?.view(*partition)?;
-                let (what, status) = (self.lag(store_state, tier, view)?, view.tier_status());
+                let what = self.lag(store_state, tier, view)?;
+                let status = view.tier_status();
                 Some(format!("{} ({partition}) on {}: {what}, {status:?}", store_state.part, machine.broker))
             });
             // The claims of the manifest's epoch and of later ones still fence earlier leaders.
@@ -57,7 +59,9 @@ impl World {
     }
 
     fn lag(&self, store_state: &StoreState, tier: &TierSettings, view: &PartitionView) -> Option<String> {
-        let (start, local, end) = (view.log.log_start(), view.log.local_start(), view.log.log_end());
+        let start = view.log.log_start();
+        let local = view.log.local_start();
+        let end = view.log.log_end();
         let tiered = view.log.tiered();
         if tier.copies && start < end && tiered != (Tiered { folder: tier.folder, offset: end }) {
             return Some(format!("the log ends at {end}, but has {tiered:?}"));

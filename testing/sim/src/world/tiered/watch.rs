@@ -36,10 +36,12 @@ impl Tiering {
         coverage: &mut Coverage,
     ) {
         for (_, store_state) in self.store_states.iter_mut().filter(|((own, _), _)| *own == partition) {
-            let (is_cut, stored) = (store_state.stored.manifest.end() > end, &mut store_state.stored);
+            let is_cut = store_state.stored.manifest.end() > end;
+            let stored = &mut store_state.stored;
             if store_state.part.topic == TABLE && (is_cut || is_forced) {
                 // A compacted copy may lack values because of the lost records, so the leader may drop all of it.
-                (stored.outdated, stored.tiered) = (end, 0);
+                stored.outdated = end;
+                stored.tiered = 0;
             } else if is_cut {
                 stored.tiered = stored.tiered.min(end);
             }
@@ -60,7 +62,8 @@ impl Tiering {
 impl World {
     /// Follows the folders in the newest metadata.
     pub(in crate::world) fn watch_folders(&mut self, image: &Image) {
-        let (now, own) = (self.micros(), &mut self.tiering);
+        let now = self.micros();
+        let own = &mut self.tiering;
         for ((partition, folder), store_state) in
             own.store_states.iter_mut().filter(|(_, store_state)| store_state.gone_since.is_none())
         {
@@ -74,7 +77,8 @@ impl World {
         }
         for (topic, tier) in image.topics().filter_map(|topic| Some((topic, topic.settings.tier.as_ref()?))) {
             for number in 0..topic.partition_count() {
-                let (place, part) = (PartitionPath::new(&tier.path, number), Part::new(&topic.name, number));
+                let place = PartitionPath::new(&tier.path, number);
+                let part = Part::new(&topic.name, number);
                 if own
                     .store_states
                     .values()
@@ -91,7 +95,9 @@ impl World {
 
     /// Checks the store after the object at `path` was put or deleted.
     pub(super) fn watch_store(&mut self, path: &str) -> Result<(), String> {
-        let (now, own, coverage) = (self.micros(), &mut self.tiering, &mut self.history.coverage);
+        let now = self.micros();
+        let own = &mut self.tiering;
+        let coverage = &mut self.history.coverage;
         let Some(store_state) = own.owner(path).and_then(|key| own.store_states.get_mut(&key)) else { return Ok(()) };
         let StoreState { place, part, stored, gone_since, .. } = store_state;
         let Some(bytes) = own.store.objects.get(path) else {
@@ -101,8 +107,8 @@ impl World {
         if own.written.insert(path.to_owned(), (bytes.clone(), now)).is_some_and(|(before, _)| before != *bytes) {
             return Err("the name has had other bytes".to_owned());
         }
-        let (name, is_manifest) =
-            (Name::of(path).ok_or("the name is malformed")?, path.starts_with(&place.manifests()));
+        let name = Name::of(path).ok_or("the name is malformed")?;
+        let is_manifest = path.starts_with(&place.manifests());
         if !own.written.contains_key(&place.manifest(Name { counter: 0, ..name })) {
             return Err("its leader has not claimed the partition".to_owned());
         }
@@ -110,7 +116,8 @@ impl World {
         if !is_manifest || name.is_claim() || name <= stored.name || gone_since.is_some() {
             return Ok(());
         }
-        let (before, compared) = (stored.name, stored.manifest.compared);
+        let before = stored.name;
+        let compared = stored.manifest.compared;
         stored.load(&own.store, place, name)?;
         let spans: Vec<_> = stored.entries.iter().map(|entry| entry.base..entry.end).collect();
         self.trace.line(now, format_args!("tier {part} manifest {name} from {}: {spans:?}", stored.manifest.log_start));
@@ -127,16 +134,20 @@ impl World {
 
     /// Checks the tiers of the replica `view` on machine `at`.
     pub(in crate::world) fn watch_tiers(&mut self, at: usize, view: &PartitionView) {
-        let (now, partition, log) = (self.micros(), view.partition, &view.log);
+        let now = self.micros();
+        let partition = view.partition;
+        let log = &view.log;
         let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.checks_tiers()) else {
             return;
         };
-        let (own, coverage, who) = (&mut self.tiering, &mut self.history.coverage, process.broker());
+        let own = &mut self.tiering;
+        let coverage = &mut self.history.coverage;
+        let who = process.broker();
         if view.tier_status().is_some_and(|status| matches!(status.problem, Some(TieringProblem::Fenced(_)))) {
             coverage.count(Case::Fenced, own.fenced.insert((partition, view.epoch())));
         }
-        let (offsets @ [start, local, end], tiered) =
-            ([log.log_start(), log.local_start(), log.log_end()], log.tiered());
+        let offsets @ [start, local, end] = [log.log_start(), log.local_start(), log.log_end()];
+        let tiered = log.tiered();
         let first = Seen { offsets, tiered: Tiered::default(), checked: 0 };
         let seen = own.seen.entry((process.number(), partition)).or_insert(first);
         let before = std::mem::replace(seen, Seen { offsets, tiered, ..*seen });
@@ -146,7 +157,8 @@ impl World {
             coverage.count(case, local > start.max(before.offsets[1]));
         }
         let Some(raft) = process.consensus(partition) else { return };
-        let (status, compared) = (raft.status(), raft.compacted().compared);
+        let status = raft.status();
+        let compared = raft.compacted().compared;
         let ledger = self.names.get(&partition).and_then(|part| self.history.ledgers.get(part));
         // A replica whose log has not reached the epoch of a loss may still count the lost records.
         let is_valid = !status.is_busy && ledger.is_none_or(|ledger| status.position.epoch >= ledger.valid_from);
@@ -204,7 +216,8 @@ impl World {
         let committed = view.log.high_watermark().min(ledger.end);
         let open = ledger::read(&view.log, committed..view.log.log_end()).unwrap_or_default();
         let bytes = retained::bytes_below(ledger, committed) + open.iter().map(|batch| batch.size).sum::<u64>();
-        (most.bytes, most.wall) = (most.bytes.max(bytes), most.wall.max(wall));
+        most.bytes = most.bytes.max(bytes);
+        most.wall = most.wall.max(wall);
     }
 
     /// Checks that the retention limit of `part` allows the deletion of the offsets `deleted`.

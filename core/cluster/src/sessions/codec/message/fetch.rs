@@ -15,7 +15,8 @@ impl Field<PeerFormat> for FetchRequest {
     fn put(&self, out: &mut Writer<'_, PeerFormat>) {
         let Self { recovering, ineligible, copying, compared, prefix, keeps_tombstones: keeps, nonce, tiered, .. } =
             *self;
-        let (compared, nonce) = ((compared > 0).then_some(compared), (nonce != 0).then_some(nonce));
+        let compared = (compared > 0).then_some(compared);
+        let nonce = (nonce != 0).then_some(nonce);
         let has = (copying.is_some(), compared.is_some(), prefix.is_some(), keeps.is_some(), nonce.is_some());
         out.flags([recovering, ineligible, has.0, has.1, has.2, has.3, has.4, tiered.is_some()]);
         out.put(&self.epoch).put(&self.position).put(&self.acknowledged).put(&self.configuration);

@@ -25,7 +25,8 @@ impl Field<PeerFormat> for VoteRequest {
 
     fn get(from: &mut Reader<'_, PeerFormat>, name: &'static str) -> Result<Self, FieldError> {
         let [pre, is_transfer] = from.flags(name)?;
-        let (epoch, transfer) = (from.get("epoch")?, from.when(is_transfer, "leader")?);
+        let epoch = from.get("epoch")?;
+        let transfer = from.when(is_transfer, "leader")?;
         Ok(Self { pre, epoch, transfer, position: from.get("position")?, configuration: from.get("configuration")? })
     }
 }
@@ -39,10 +40,12 @@ impl Field<PeerFormat> for VoteResponse {
 
     fn get(from: &mut Reader<'_, PeerFormat>, name: &'static str) -> Result<Self, FieldError> {
         let [pre, recovering, has_leader, has_configuration] = from.flags(name)?;
-        let (epoch, asked, code) = (from.get("epoch")?, from.get("asked epoch")?, from.get("vote")?);
+        let epoch = from.get("epoch")?;
+        let asked = from.get("asked epoch")?;
+        let code = from.get("vote")?;
         let vote = if code == GRANTED { Ok(()) } else { Err(Denial::get_body(code, from, "a denial")?) };
-        let (leader, configuration) =
-            (from.when(has_leader, "leader")?, from.when(has_configuration, "configuration")?);
+        let leader = from.when(has_leader, "leader")?;
+        let configuration = from.when(has_configuration, "configuration")?;
         Ok(Self { pre, recovering, epoch, asked, vote, leader, configuration })
     }
 }

@@ -146,7 +146,8 @@ impl World {
         self.restarts += 1;
         self.kill(process, true);
         self.disks.push(older);
-        let (delay, disk) = (self.rng.below(300_000), self.disks.len() - 1);
+        let delay = self.rng.below(300_000);
+        let disk = self.disks.len() - 1;
         self.after(delay, Action::Restart { side, disk });
     }
 }

@@ -36,7 +36,8 @@ fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> SessionsEvent {
 fn arbitrary_events_break_nothing() {
     bolero::check!().with_iterations(2_000).with_type::<Vec<(u8, u8, Vec<u8>)>>().for_each(|events| {
         for side in 0..2 {
-            let (mut core, mut out) = (local_core(side, PeerSettings::default()), Vec::new());
+            let mut core = local_core(side, PeerSettings::default());
+            let mut out = Vec::new();
             for (at, (choice, number, bytes)) in (0_u64..).zip(events) {
                 let instant = Instant::from_micros(1_000_000 + at * 50_000);
                 core.step(Now { instant, wall: 0 }, event(side, *choice, *number, bytes), &mut out);

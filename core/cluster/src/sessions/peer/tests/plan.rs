@@ -40,7 +40,10 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
         let rng = &mut SeededRng::congruential(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
-        let (calm, doubles, faults, disks) = (Profile::Calm, Profile::Doubles, Profile::Faults, Profile::Disks);
+        let calm = Profile::Calm;
+        let doubles = Profile::Doubles;
+        let faults = Profile::Faults;
+        let disks = Profile::Disks;
         let profiles = [calm, doubles, faults, faults, disks, disks];
         let profile = profile.unwrap_or_else(|| profiles[usize::try_from(rng.below(6)).expect("small")]);
         let settings = [settings(rng), settings(rng)];

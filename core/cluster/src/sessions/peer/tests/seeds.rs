@@ -18,7 +18,8 @@ fn run(seed: u64, profile: Option<Profile>) -> World {
 /// Runs the seeds, and returns how often refetches and each kind of refusal occurred.
 fn run_all(seeds: std::ops::Range<u64>) -> std::collections::BTreeMap<&'static str, u64> {
     let mut seen = std::collections::BTreeMap::<&str, u64>::new();
-    let (mut steps, mut delivered) = (0, 0);
+    let mut steps = 0;
+    let mut delivered = 0;
     for seed in seeds {
         let world = run(seed, None);
         if let Some(Violated { invariant, text }) = &world.violation {

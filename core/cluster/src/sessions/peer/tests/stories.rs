@@ -329,7 +329,8 @@ fn a_lost_response_is_sent_again() {
 fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     let settings = PeerSettings::default();
     let timeout = u64::try_from(settings.session_timeout.as_micros()).expect("a short time");
-    let (mut story, mut last) = (Story::accepted(settings), 0);
+    let mut story = Story::accepted(settings);
+    let mut last = 0;
     for _ in 0..2 {
         last = story.now + timeout / 2;
         story.now += timeout;

@@ -102,7 +102,8 @@ impl World {
     /// Adds an empty disk and returns its index.
     pub(crate) fn format(&mut self) -> usize {
         let directory = DirectoryId::from_u128(0xd000 + self.disks.len() as u128);
-        let (remembered, accepted) = (BTreeMap::new(), BTreeMap::new());
+        let remembered = BTreeMap::new();
+        let accepted = BTreeMap::new();
         self.disks.push(Disk { directory, starts: Vec::new(), reported: None, remembered, accepted });
         self.disks.len() - 1
     }
@@ -165,8 +166,8 @@ impl World {
             Action::Bytes { connection, end, frame } => self.arrive(connection, end, frame),
             Action::Reset { connection, end } => self.reset(connection, end),
             Action::Keepalive { connection, end, every } => {
-                let (process, closed) =
-                    (self.connections[connection].ends[end], self.connections[connection].closed[end]);
+                let process = self.connections[connection].ends[end];
+                let closed = self.connections[connection].closed[end];
                 if process.is_some_and(|process| self.processes[process].alive) && !closed {
                     self.transmit(connection, end, keepalive_frame(self.now));
                     self.after(every, Action::Keepalive { connection, end, every });
@@ -284,7 +285,8 @@ impl World {
             return;
         }
         source.sent[slot] += 1;
-        let (serial, class) = (source.sent[slot], slot % CLASSES);
+        let serial = source.sent[slot];
+        let class = slot % CLASSES;
         let records = if class == CONTROL { Frame::new() } else { Frame::from(Bytes::from(vec![1; length])) };
         let message = message(slot, process, serial, records);
         self.step(process, send_event(self.processes[process].side, message, class == CATCH_UP));
@@ -313,7 +315,8 @@ impl World {
     fn refetch(&mut self, process: usize, partitions: &[TopicPartition]) {
         *self.seen.entry("refetch").or_default() += 1;
         let process = &mut self.processes[process];
-        let (opened, channels) = (process.opened, process.core.peer().channels());
+        let opened = process.opened;
+        let channels = process.core.peer().channels();
         process.notify(|slot| channel(slot, channels) == opened && partitions.contains(&partition(slot)));
     }
 
@@ -325,12 +328,14 @@ impl World {
             }
             SessionsEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
-                let (delay, bytes) = (self.rng.below(2_000), frame.len());
+                let delay = self.rng.below(2_000);
+                let bytes = frame.len();
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
             SessionsEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
-                let ((connection, end), every) = (of_name(link), u64::try_from(every.as_micros()).expect("small"));
+                let (connection, end) = of_name(link);
+                let every = u64::try_from(every.as_micros()).expect("small");
                 self.processes[process].opened = self.connections[connection].channel;
                 self.after(0, Action::Keepalive { connection, end, every });
             }
@@ -379,7 +384,8 @@ impl World {
             SessionsEffect::Subsystem { .. } | SessionsEffect::Notify { .. } => {}
             SessionsEffect::Timer(at) => {
                 self.number += 1;
-                let (number, at) = (self.number, at.as_micros().max(self.now + 1_000));
+                let number = self.number;
+                let at = at.as_micros().max(self.now + 1_000);
                 self.processes[process].timer = number;
                 if at < u64::MAX / 2 {
                     self.after(at - self.now, Action::Timer { process, number });

@@ -75,7 +75,8 @@ fn a_member_joins_and_is_shown_by_every_api() {
 fn offsets_are_committed_and_fetched_by_topic_id() {
     let (mut apis, topic) = apis();
     apis.ask(1, &join());
-    let (ids, unknown) = ([Uuid::from_u128(5), topic], ErrorCode::UnknownTopicId.code());
+    let ids = [Uuid::from_u128(5), topic];
+    let unknown = ErrorCode::UnknownTopicId.code();
     let offset =
         OffsetCommitRequestPartition::default().with_committed_offset(7).with_committed_metadata(Some(string("x")));
     let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#"))).with_partitions(vec![offset]);
@@ -109,7 +110,8 @@ fn a_member_learns_nothing_of_a_topic_that_it_may_not_describe() {
     let mut apis = GroupApis::with_config(&config);
     apis.create_offsets_topic();
     apis.world.finalize();
-    let (hidden, visible) = (apis.world.topic("tx", 1, &[]).0, apis.world.topic("ty", 1, &[]).0);
+    let hidden = apis.world.topic("tx", 1, &[]).0;
+    let visible = apis.world.topic("ty", 1, &[]).0;
     let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#")));
     let commit = OffsetCommitRequest::default()
         .with_group_id(GroupId(string("g")))

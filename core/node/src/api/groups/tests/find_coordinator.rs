@@ -32,7 +32,8 @@ fn a_coordinator_is_found_and_its_topic_created() {
 
 #[test]
 fn a_transactional_producer_gets_a_fatal_error_until_the_upgrade_is_finalized() {
-    let (early, late) = (ErrorCode::TransactionalIdAuthorizationFailed, ErrorCode::UnsupportedVersion);
+    let early = ErrorCode::TransactionalIdAuthorizationFailed;
+    let late = ErrorCode::UnsupportedVersion;
     for (key_type, early, late) in [(1, early, late), (9, ErrorCode::InvalidRequest, ErrorCode::InvalidRequest)] {
         let mut apis = GroupApis::new();
         for version in 1..=3 {

@@ -58,7 +58,8 @@ fn offsets_of_subscribed_and_unknown_topics_are_not_deleted() {
     let request = OffsetDeleteRequest::default().with_group_id(group("g")).with_topics(topics);
     let deleted = apis.ask(0, &request);
     let errors: Vec<_> = deleted.topics.iter().map(|t| ErrorCode::from_code(t.partitions[0].error_code)).collect();
-    let (unknown, subscribed) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::GroupSubscribedToTopic);
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    let subscribed = ErrorCode::GroupSubscribedToTopic;
     assert_eq!(errors, [unknown, subscribed, ErrorCode::None]);
     let missing = apis.ask(0, &OffsetDeleteRequest::default().with_group_id(group("none")));
     assert_eq!(missing.error_code, ErrorCode::GroupIdNotFound.code());

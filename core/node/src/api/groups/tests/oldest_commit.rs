@@ -60,7 +60,8 @@ fn offsets_expire_by_their_commit_timestamp() {
     let mut apis = GroupApis::with_offsets_topic();
     let long_ago = apis.world.now.wall - 8 * 24 * 3_600_000;
     apis.send(KEY, 1, request("t", &[(42, long_ago, None), (43, -1, None)]));
-    let (now, mut out) = (apis.world.now, Outcome::default());
+    let now = apis.world.now;
+    let mut out = Outcome::default();
     let shard = apis.shards.values_mut().next().expect("a coordinator got the request");
     shard.loaded(now, &mut out);
     let later = millrace_types::Now { instant: shard.next_deadline(), ..now };

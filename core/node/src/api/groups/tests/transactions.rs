@@ -37,7 +37,8 @@ fn commit_in_transaction(
         TxnOffsetCommitRequest::default().with_group_id(group("g")).with_topics(vec![offsets("x"), offsets("t")]);
     let mut body = bytes::BytesMut::new();
     kafka_protocol::protocol::Encodable::encode(&request, &mut body, version).unwrap();
-    let (body, mut verifications) = (body.freeze(), verifications.iter());
+    let body = body.freeze();
+    let mut verifications = verifications.iter();
     let cx = &mut GroupApis::context(&apis.world, &mut apis.connection, &mut apis.out, version);
     let mut step = Resume::from((api(TxnOffsetCommitRequest::KEY).unwrap().handle)(cx, body).unwrap());
     if let Resume::Become(mut waiting) = step {

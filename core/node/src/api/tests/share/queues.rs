@@ -99,7 +99,8 @@ fn a_fetch_ends_in_front_of_a_batch_that_is_not_due() {
 fn a_partition_refuses_jobs_while_its_coordinator_lacks_memory() {
     let mut fixture = Fixture::with_topic(&[EARLIEST], SCHEDULED);
     fixture.schedule(Codec::None, &[("a", 60_000); 600]);
-    let (taken, refused) = (ErrorCode::None, ErrorCode::PolicyViolation);
+    let taken = ErrorCode::None;
+    let refused = ErrorCode::PolicyViolation;
     let account = fixture.world.shared.group_pools.delayed.sized(100 << 20).account(&Owner::of_name("g"));
     for (percent, codes) in [(100, [refused; 2]), (95, [refused, taken]), (0, [taken; 2])] {
         let _other_queues = account.charge(percent << 20);
@@ -156,7 +157,8 @@ fn one_call_finishes_a_job_and_acquires_the_next_one_of_its_key() {
     let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
     fixture.schedule(Codec::None, &[("a", 0); 3]);
     assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1)]);
-    let (calls, topic) = (fixture.callers.len(), FetchTopic::default().with_topic_id(fixture.topic.0));
+    let calls = fixture.callers.len();
+    let topic = FetchTopic::default().with_topic_id(fixture.topic.0);
     let accepted = AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
     let partitions = vec![FetchPartition::default().with_acknowledgement_batches(vec![accepted])];
     fixture.send("a", |request| request.topics = vec![topic.with_partitions(partitions)]);
@@ -218,8 +220,8 @@ fn a_dead_letter_has_its_record_and_kafkas_headers() {
     assert!(dead_letters.problem.is_some_and(|text| text.contains("offset 0 needs")));
     let (partition, batch, offsets) = dead_letters.batch.unwrap();
     assert_eq!((partition.topic, partition.partition, offsets), (target, 1, vec![1, 2]));
-    let (mut records, show) =
-        (RecordIter::new(&batch).unwrap(), |bytes: Option<&[u8]>| bytes.unwrap_or(b"null").escape_ascii().to_string());
+    let mut records = RecordIter::new(&batch).unwrap();
+    let show = |bytes: Option<&[u8]>| bytes.unwrap_or(b"null").escape_ascii().to_string();
     let shown: Vec<String> = std::iter::from_fn(|| {
         records.read_next(|header, record, _| {
             let headers = record.headers()?.flatten().map(|(name, value)| format!(" {}={}", show(name), show(value)));

@@ -57,7 +57,10 @@ fn both_requests_renew_locks() {
     let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch]);
     let topic = FetchTopic::default().with_topic_id(fixture.topic.0).with_partitions(vec![partition]);
     let response = fixture.fetch_version_2([0, 1], |request| {
-        (request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records) = (0, 0, 0, 0);
+        request.max_wait_ms = 0;
+        request.min_bytes = 0;
+        request.max_bytes = 0;
+        request.max_records = 0;
         request.topics.push(topic);
     });
     assert_eq!((response.responses[0].partitions[0].acknowledge_error_code, acquired(&response)), (0, vec![]));

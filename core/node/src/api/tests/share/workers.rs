@@ -106,7 +106,8 @@ fn thousands_of_takes_keep_no_session_and_no_delivery() {
     let mut fixture = Fixture::new(QUEUE);
     fixture.produce(0, &["job"]);
     for random in 0..2_000 {
-        let (holder, connection) = (LeaseCall::holder(None, random), fixture.world.connect());
+        let holder = LeaseCall::holder(None, random);
+        let connection = fixture.world.connect();
         fixture.sessions.insert("c", (connection, 0));
         fixture.send("c", |request| (request.member_id, request.max_wait_ms) = (Some(text(&holder)), 0));
         assert_eq!(acquired(&fixture.received("c").unwrap()), [(0, 0, 1)]);

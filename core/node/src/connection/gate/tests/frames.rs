@@ -40,7 +40,8 @@ fn every_mechanism_works_in_every_framing() {
 pub(super) fn no_other_request_is_answered_before_the_login() {
     let shared = broker(&[]);
     for api in APIS.iter().filter(|api| ![ApiKey::ApiVersions, ApiKey::SaslHandshake].contains(&api.key)) {
-        let (key, version) = (api.key as i16, api.max);
+        let key = api.key as i16;
+        let version = api.max;
         let tags: &[u8] = if api.key.request_header_version(version) >= 2 { &[0] } else { &[] };
         let body = sample::request(key, version, &[]).expect("a layout");
         let request = [&key.to_be_bytes()[..], &version.to_be_bytes(), b"\0\0\0\x07\xff\xff", tags, &body].concat();

@@ -66,7 +66,8 @@ fn earlier_requests_are_answered_before_a_new_login_or_the_close() {
         client.advance(350);
         client
     };
-    let (mut renewing, mut expired) = (waiting(), waiting());
+    let mut renewing = waiting();
+    let mut expired = waiting();
     renewing.send(frame(1, &handshake("PLAIN")));
     assert!(!renewing.core.wants_frames(), "nothing is read past the handshake");
     expired.send(frame(1, &MetadataRequest::default()));

@@ -38,10 +38,12 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
         passwords
     };
     renew(0);
-    let (mut current, mut served) = (renew(1), 0);
+    let mut current = renew(1);
+    let mut served = 0;
     for seed in seeds() {
-        let (mut rng, mut client, mut session) =
-            (SeededRng::congruential(seed), Client::new(&shared), None::<Modelled>);
+        let mut rng = SeededRng::congruential(seed);
+        let mut client = Client::new(&shared);
+        let mut session = None::<Modelled>;
         client.version = pick(&mut rng, &[None, Some(0), Some(1), Some(2)]);
         while client.closed.is_none() {
             match rng.below(if session.is_some() { 12 } else { 6 }) {
@@ -94,7 +96,8 @@ fn damage(rng: &mut SeededRng, bytes: &[u8]) -> Bytes {
 fn damaged_frames_without_the_password_are_answered_or_close_the_connection() {
     let shared = broker(&[]);
     for seed in 0..10 * seeds().end {
-        let (mut rng, mut client) = (SeededRng::congruential(seed), Client::new(&shared));
+        let mut rng = SeededRng::congruential(seed);
+        let mut client = Client::new(&shared);
         let mechanism = pick(&mut rng, SaslMechanism::EVERY);
         client.version = pick(&mut rng, &[None, None, Some(0), Some(2)]);
         client.shake_hands(mechanism);

@@ -15,7 +15,8 @@ const OVERHEAD: usize = 64;
 
 pub(crate) fn queues(world: &mut World, process: usize) {
     let process = &world.processes[process];
-    let (status, settings) = (process.core.peer().status(), &process.settings);
+    let status = process.core.peer().status();
+    let settings = &process.settings;
     let links = process.core.peer().links.len();
     let memory = status.queued_bytes + status.queued_messages * ENTRY;
     let held = memory <= links * settings.queue_bytes.max(LONGEST + ENTRY);

@@ -13,7 +13,8 @@ use crate::sessions::peer::tests::world::World;
 /// So if an earlier session used the same data directory, the peer's history of process starts must include the process
 /// of that session.
 pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) {
-    let (side, disk) = (world.processes[process].side, world.processes[process].disk);
+    let side = world.processes[process].side;
+    let disk = world.processes[process].disk;
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();
     let fits =
         |start: &crate::sessions::codec::StartId| accepted.is_none_or(|known| start.incarnation >= known.incarnation);

@@ -15,7 +15,8 @@ pub(crate) fn check(world: &mut World) {
         return world.violate("healed", format!("{} processes live", living.len()));
     };
     for (from, to) in [(one, other), (other, one)] {
-        let (sender, receiver) = (&world.processes[from], &world.processes[to]);
+        let sender = &world.processes[from];
+        let receiver = &world.processes[to];
         let status = sender.core.peer().status();
         if status.session.is_none() || status.open != sender.core.peer().links.len() {
             return world.violate("healed", format!("process {from}: {status:?}"));
