@@ -7,7 +7,7 @@
 //! client proof    = client key XOR HMAC(stored key, messages)
 //! ```
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use millrace_types::{ScramMechanism, Secret};
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
@@ -64,9 +64,9 @@ pub fn are_equal(one: &[u8], other: &[u8]) -> bool {
 /// Returns the HMAC of `data` with the mechanism's hash function.
 #[must_use]
 pub fn hmac(mechanism: ScramMechanism, key: &[u8], data: &[u8]) -> Vec<u8> {
-    fn with<M: Mac + hmac::digest::KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
+    fn with<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
         #[expect(clippy::expect_used, reason = "HMAC takes a key of any length")]
-        let mac = <M as Mac>::new_from_slice(key).expect("any length");
+        let mac = M::new_from_slice(key).expect("any length");
         mac.chain_update(data).finalize().into_bytes().to_vec()
     }
     match mechanism {

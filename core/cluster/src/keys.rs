@@ -18,7 +18,7 @@ mod text;
 
 use std::fmt;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use millrace_mutation::mutation;
 use millrace_types::Secret;
 use sha2::Sha256;
@@ -62,7 +62,7 @@ impl Key {
 fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
     let mut block = hmac::digest::Key::<Hmac<Sha256>>::default();
     block.iter_mut().zip(key).for_each(|(to, from)| *to = *from);
-    <Hmac<Sha256> as Mac>::new(&block).chain_update(message)
+    Hmac::<Sha256>::new(&block).chain_update(message)
 }
 
 /// One or more keys. `Debug` and `Display` print only their fingerprints.
