@@ -3,7 +3,7 @@
 //!
 //! [`Raft`] is a deterministic state machine with one input, [`Raft::step`]: an event comes in, effects go out. It has
 //! no clock, thread, file, socket or random source, and it never sees records. It only knows where the log begins and
-//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R28, with the failure that each
+//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R29, with the failure that each
 //! prevents, are in `docs/design/replication.md`.
 //!
 //! # The host's duties
@@ -67,10 +67,11 @@
 //! | part | holds |
 //! | --- | --- |
 //! | `receive.rs`, `liveness.rs` | checks that every message passes; sessions that begin and end |
-//! | `voting.rs`, `vote_requests.rs` | answers to requests for votes; asking for votes |
+//! | `campaign.rs`, `voting.rs` | an election, as the candidate and as a voter |
+//! | `resignation.rs` | the end of a leadership, and the successor's election |
 //! | `follow.rs` | a follower's handling of fetch responses |
 //! | `membership.rs` | adoption of new configurations |
-//! | `transitions.rs` | the changes of role |
+//! | `transitions.rs` | the other changes of role |
 //! | `role/` | the state of each role; a leader's part is the largest |
 //! | `state/` | the state that all roles share |
 //!
@@ -80,6 +81,7 @@
 
 #![forbid(unsafe_code)]
 
+mod campaign;
 mod compacted;
 mod conditions;
 mod configuration;
@@ -97,6 +99,7 @@ mod position;
 mod quorum;
 mod raft;
 mod receive;
+mod resignation;
 mod role;
 mod settings;
 mod state;
@@ -106,7 +109,6 @@ mod tests;
 mod tiers;
 mod transitions;
 mod violation;
-mod vote_requests;
 mod voting;
 
 pub use compacted::{Compacted, Prefix};

@@ -49,7 +49,7 @@ impl Raft {
         self.state.sessions.up(replica);
         self.report_votes(lacked_votes);
         if !was_up {
-            self.state.election.count_round(true);
+            self.state.election.expect_answers();
             self.reconsider_first_election(replica.key.broker);
         }
         if let Role::Follower(follower) = &self.role
@@ -64,7 +64,7 @@ impl Raft {
             Role::Leader(_) if self.state.configuration().is_member(replica.key) => {
                 Leader::announce_to(replica.key, &self.state, out);
             }
-            Role::Prospective(_) | Role::Candidate(_) => self.ask_voter(replica.key, out),
+            Role::Prospective(_) | Role::Candidate(_) => self.ask_voter_again(replica.key, out),
             Role::Unattached(_) | Role::Follower(_) | Role::Leader(_) | Role::Resigned(_) => {}
         }
     }
@@ -108,12 +108,13 @@ impl Raft {
     /// Takes the host's latest measurements. They may make [`Raft::deadline`] due at once.
     pub fn set_conditions(&mut self, now: Instant, conditions: Arc<Conditions>) {
         let is_led = matches!(self.role, Role::Leader(_) | Role::Follower(_));
-        let timeout = (!is_led).then(|| self.state.election_timeout());
-        let verdict = conditions.verdict();
-        let mut is_due =
-            self.state.conditions.replace(conditions).map(|it| it.verdict()).unwrap_or_default() != verdict;
+        let timeout_before = if is_led { None } else { Some(self.state.election_timeout()) };
+        let verdict_before = self.state.conditions.as_ref().map(|before| before.verdict()).unwrap_or_default();
+        let mut is_due = conditions.verdict() != verdict_before;
+        self.state.conditions = Some(conditions);
+
         // A wait that was chosen for hanging disks must not outlast the hang.
-        if timeout.is_some_and(|before| before > 2 * self.state.election_timeout()) {
+        if timeout_before.is_some_and(|before| before > 2 * self.state.election_timeout()) {
             self.role.limit_wait(now.after(self.state.election_timeout()));
             is_due = true;
         }

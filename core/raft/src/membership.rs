@@ -11,8 +11,7 @@ use crate::state::Continuation;
 
 impl Raft {
     pub(crate) fn change_members(&mut self, change: Change, out: &mut Vec<Effect>) {
-        let leader = self.role.as_leader().filter(|_| self.state.takes_part());
-        match leader.and_then(|leader| leader.after_change(change, &self.state)) {
+        match self.acting_leader().and_then(|leader| leader.after_change(change, &self.state)) {
             Some(next) => self.adopt(next, out),
             None => {
                 if let Role::Leader(leader) = &mut self.role {
@@ -27,8 +26,8 @@ impl Raft {
     /// that configuration, or with a successor of it.
     #[must_use]
     pub fn is_configuration_held(&self) -> bool {
-        let leader = self.role.as_leader().filter(|_| self.state.takes_part() && !self.state.members.is_changing());
-        leader.is_some_and(|leader| leader.is_configuration_held(&self.state))
+        !self.state.members.is_changing()
+            && self.acting_leader().is_some_and(|leader| leader.is_configuration_held(&self.state))
     }
 
     /// Whether this leader may add the cut now (rule E11). Its whole log must be committed, or a former leader's

@@ -408,7 +408,7 @@ mod broken_rules {
             self.state.log.begin_epoch(epoch, 0);
             self.state.log.epochs_durable(epoch);
             let mut follower = Follower::new(leader);
-            follower.settle(&mut self.state, out);
+            follower.fetch_or_acknowledge(&mut self.state, out);
             self.transition(Role::Follower(follower));
         }
     }

@@ -11,7 +11,9 @@ pub(crate) const fn majority(voters: usize) -> usize {
 /// there are fewer.
 pub(crate) fn nth_largest<T: Ord + Copy>(values: impl Iterator<Item = T>, nth: usize) -> Option<T> {
     let mut sorted = SmallVec::<[T; 8]>::new();
-    values.for_each(|value| sorted.push(value));
+    for value in values {
+        sorted.push(value);
+    }
     sorted.sort_unstable();
     sorted.get(sorted.len().checked_sub(nth)?).copied()
 }

@@ -127,7 +127,7 @@ impl Raft {
             Event::Resign => self.resign(now, ResignReason::Stopped, None, out),
         }
         if self.violation().is_none() {
-            self.settle(now, out);
+            self.advance(now, out);
             self.deadline = self.next_timeout();
         }
     }
@@ -138,7 +138,7 @@ impl Raft {
             match next {
                 Continuation::Start => self.state.started(),
                 Continuation::Send { to, message } => self.state.send(to, *message, out),
-                Continuation::SelfVote(epoch) => self.own_vote_durable(now, epoch, out),
+                Continuation::SelfVote(epoch) => self.on_own_vote_durable(now, epoch, out),
                 Continuation::EpochMarkers(epoch) => self.state.log.epochs_durable(epoch),
                 Continuation::Configure(configuration) => self.configured(configuration, out),
                 Continuation::Truncate => self.state.truncation_written(out),
@@ -154,6 +154,11 @@ impl Raft {
         {
             leader.served(to, offsets, bytes, &self.state, out);
         }
+    }
+
+    /// The leader's state, if this replica leads and takes part in the consensus.
+    pub(crate) fn acting_leader(&self) -> Option<&Leader> {
+        if self.state.takes_part() { self.role.as_leader() } else { None }
     }
 
     fn refetch(&mut self) {
@@ -173,7 +178,7 @@ impl Raft {
     }
 
     /// Performs any work that has become due, such as timeouts and role changes. Runs after every event.
-    fn settle(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    fn advance(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.state.may_lead() {
             self.resign(now, ResignReason::Disk, None, out);
         }
@@ -183,7 +188,7 @@ impl Raft {
             // of transitions is longer than that.
             for _ in 0..6 {
                 let before = self.role.kind();
-                self.settle_role(now, out);
+                self.advance_role(now, out);
                 if self.role.kind() == before {
                     break;
                 }
@@ -193,29 +198,33 @@ impl Raft {
         self.publish(out);
     }
 
-    pub(crate) fn settle_role(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    /// Does the work of the current role that is due, which may end that role.
+    pub(crate) fn advance_role(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let state = &mut self.state;
         match &mut self.role {
             Role::Unattached(unattached) => {
-                if unattached.settle(now, state, out) {
+                if unattached.run_election_timer(now, state, out) {
                     self.campaign(now, None, out);
                 }
             }
-            Role::Follower(follower) => follower.settle(state, out),
+            Role::Follower(follower) => follower.fetch_or_acknowledge(state, out),
             Role::Prospective(prospective) => {
                 if prospective.is_over(now, state) {
-                    let leader = prospective.leader();
-                    state.election.count_round(prospective.votes().has_answers() || !state.may_campaign());
-                    self.back_off(now, leader);
+                    if prospective.votes().has_answers() || !state.may_campaign() {
+                        state.election.expect_answers();
+                    } else {
+                        state.election.count_unanswered_round();
+                    }
+                    self.back_off(now);
                 }
             }
             Role::Candidate(candidate) => {
                 if candidate.is_over(now, state) {
-                    self.back_off(now, None);
+                    self.back_off(now);
                 }
             }
             Role::Leader(leader) => {
-                if let Some(Resignation { why, successor }) = leader.settle(now, state, out) {
+                if let Some(Resignation { why, successor }) = leader.advance(now, state, out) {
                     self.resign(now, why, successor, out);
                 }
             }
@@ -225,20 +234,6 @@ impl Raft {
                 }
             }
         }
-    }
-
-    /// The one place where the role changes.
-    pub(crate) fn transition(&mut self, next: Role) {
-        let from = self.role.kind();
-        let to = next.kind();
-        debug_assert!(from.may_become(to), "{from:?} may not become {to:?}");
-        if matches!(to, RoleKind::Follower | RoleKind::Leader) {
-            self.state.election.leader_found();
-        }
-        if from == RoleKind::Leader && to == RoleKind::Unattached {
-            self.state.counters.leadership_ended(ResignReason::Superseded);
-        }
-        self.role = next;
     }
 
     /// Records in the write-ahead log that this replica no longer lacks acknowledged records. If the replica restarts

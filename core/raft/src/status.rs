@@ -234,7 +234,7 @@ impl Raft {
     /// # Errors
     /// Returns the reason for refusing the append. `NotEnoughReplicas` matters only to a produce with acks=all.
     pub fn admission(&self) -> Result<LeaderEpoch, Refusal> {
-        let leader = self.role.as_leader().filter(|_| self.state.takes_part()).ok_or(Refusal::NotLeader)?;
+        let leader = self.acting_leader().ok_or(Refusal::NotLeader)?;
         if !leader.takes_records() {
             return Err(Refusal::Transferring);
         }
@@ -349,7 +349,7 @@ impl Raft {
     /// Why the members cannot be changed now; `None` if they can.
     #[must_use]
     pub fn change_blocked(&self) -> Option<ChangeBlocked> {
-        match self.role.as_leader().filter(|_| self.state.takes_part()) {
+        match self.acting_leader() {
             Some(leader) => leader.change_blocked(&self.state),
             None => Some(ChangeBlocked::NotLeader),
         }

@@ -1,4 +1,4 @@
-//! Answers requests for votes (rules R1, R3, R15, R16).
+//! The voter's side of an election: answers requests for votes (rules R1, R3, R15, R16).
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch};
@@ -17,19 +17,21 @@ impl Raft {
         request: &VoteRequest,
         out: &mut Vec<Effect>,
     ) {
-        let follows = matches!(&self.role, Role::Follower(follower) if follower.leader() == from.key);
-        if request.pre && request.epoch == self.state.epoch() && follows {
-            // The pre-vote request comes from this follower's own leader, which therefore no longer leads. Stop
-            // following it, even if other replicas still report it as the leader.
+        let is_from_own_leader = matches!(&self.role, Role::Follower(follower) if follower.leader() == from.key);
+        if request.pre && request.epoch == self.state.epoch() && is_from_own_leader {
+            // A leader asks for no pre-votes, so it no longer leads, even if other replicas still report it.
             self.become_unattached(None);
         }
+
         let vote = self.check_candidate(from.key, request);
         if !request.pre {
             self.enter_candidates_epoch(now, from.key, request.epoch, vote.is_ok(), out);
         }
         self.answer_vote(from.key, request, vote, out);
         self.adopt_from_voter(request.configuration.clone(), out);
-        if request.pre && (vote == Err(Denial::Position) || self.state.is_first_to_lead()) {
+
+        let is_better_candidate = vote == Err(Denial::Position) || self.state.is_first_to_lead();
+        if request.pre && is_better_candidate {
             self.campaign_instead(now, from.key, out);
         }
     }
@@ -49,7 +51,10 @@ impl Raft {
                 self.check_vote_is_free(candidate)?;
             }
         }
-        if self.has_more_recent_log(request) { Err(Denial::Position) } else { Ok(()) }
+        if self.has_more_recent_log(request) {
+            return Err(Denial::Position);
+        }
+        Ok(())
     }
 
     /// Whether this replica's configuration is newer than the candidate's. If so, the vote is denied, since the
@@ -80,8 +85,10 @@ impl Raft {
         if self.has_live_leader() {
             return Err(Denial::Leader);
         }
-        let other = self.state.election.voted_for().filter(|voted_for| *voted_for != candidate);
-        if other.is_some() { Err(Denial::Voted) } else { Ok(()) }
+        match self.state.election.voted_for() {
+            Some(other) if other != candidate => Err(Denial::Voted),
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn has_live_leader(&self) -> bool {
@@ -104,9 +111,7 @@ impl Raft {
         if is_later || (is_granted && matches!(self.role, Role::Prospective(_))) {
             self.become_unattached(None);
         }
-        if let Role::Unattached(unattached) = &mut self.role
-            && is_granted
-        {
+        if is_granted && let Role::Unattached(unattached) = &mut self.role {
             unattached.campaign_at(now.after(self.state.pause_after_vote()));
         }
     }
@@ -147,12 +152,14 @@ impl Raft {
     /// log is more recent, or it is the preferred leader of a new partition.
     fn campaign_instead(&mut self, now: Instant, other: ReplicaKey, out: &mut Vec<Effect>) {
         match self.role {
-            Role::Unattached(_) if self.state.stands_back() => {}
-            Role::Unattached(_) if self.state.may_campaign() && !self.state.election.has_open_election() => {
-                self.campaign(now, None, out);
+            Role::Unattached(_) => {
+                let may_begin = self.state.may_campaign() && !self.state.stands_back();
+                if may_begin && !self.state.election.has_open_election() {
+                    self.campaign(now, None, out);
+                }
             }
-            Role::Prospective(_) => self.ask_voter(other, out),
-            _ => {}
+            Role::Prospective(_) => self.ask_voter_again(other, out),
+            Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) | Role::Resigned(_) => {}
         }
     }
 }

@@ -161,7 +161,7 @@ impl Follower {
     }
 
     /// Sends the next fetch if none is pending. Otherwise acknowledges newly durable records in a separate message.
-    pub(crate) fn settle(&mut self, state: &mut State, out: &mut Vec<Effect>) {
+    pub(crate) fn fetch_or_acknowledge(&mut self, state: &mut State, out: &mut Vec<Effect>) {
         self.end_recovery(state, out);
         if state.is_busy() || !state.takes_part() {
             return;

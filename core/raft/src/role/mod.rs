@@ -37,7 +37,7 @@ pub(crate) use leader::{Leader, Resignation};
 pub(crate) use prospective::Prospective;
 pub(crate) use resigned::Resigned;
 pub(crate) use unattached::Unattached;
-pub(crate) use votes::{Outcome, Votes};
+pub(crate) use votes::{Electors, Outcome, Victory, Votes};
 
 /// The replica's current role, with its role-specific state.
 #[derive(Debug, Clone)]

@@ -46,11 +46,12 @@ impl Unattached {
 
     /// Postpones an election that is due without a limit, or makes one that is so postponed due again.
     pub(crate) fn hold(&mut self, holds: bool, now: Instant) {
-        self.campaign_at = self.campaign_at.map(|at| match at {
-            _ if holds && at <= now => Instant::NEVER,
-            Instant::NEVER if !holds => now,
-            _ => at,
-        });
+        let Some(at) = &mut self.campaign_at else { return };
+        if holds && *at <= now {
+            *at = Instant::NEVER;
+        } else if !holds && *at == Instant::NEVER {
+            *at = now;
+        }
     }
 
     /// Restarts the election delay if it would end after `latest`, unless the host holds the election back.
@@ -64,7 +65,7 @@ impl Unattached {
     }
 
     /// Runs the election timer while this replica is eligible. Returns whether it is time to start an election.
-    pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> bool {
+    pub(crate) fn run_election_timer(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> bool {
         if !state.may_campaign() {
             self.campaign_at = None;
             state.election.end_leaderless();
@@ -81,7 +82,10 @@ impl Unattached {
     }
 
     pub(crate) fn deadline(&self, state: &State) -> Instant {
-        self.campaign_at.filter(|_| state.may_campaign()).unwrap_or(Instant::NEVER)
+        match self.campaign_at {
+            Some(at) if state.may_campaign() => at,
+            Some(_) | None => Instant::NEVER,
+        }
     }
 }
 

@@ -26,12 +26,21 @@ pub(crate) struct Votes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Open,
-    Won {
-        /// The voters that granted their vote, with their incarnations. Empty unless the election was unanimous.
-        electors: BTreeMap<ReplicaKey, Incarnation>,
-    },
+    Won(Victory),
     Lost,
 }
+
+/// How an election was won (rule R13).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Victory {
+    /// By a majority of voters that have lost no acknowledged record. The winner holds all committed records.
+    Majority,
+    /// By all voters with data, or by those that the operator's timeout has left. Committed records may be lost.
+    Unanimous(Electors),
+}
+
+/// The voters that have granted their vote, with their incarnations.
+pub(crate) type Electors = BTreeMap<ReplicaKey, Incarnation>;
 
 impl Votes {
     /// Whether another voter has answered.
@@ -60,22 +69,32 @@ impl Votes {
         let configuration = state.configuration();
         let voters = configuration.voters.len();
         let majority = configuration.majority();
-        let is_voter = |key: &&ReplicaKey| configuration.voter(**key).is_some();
-        let granted = self.granted.keys().filter(is_voter).count();
-        if granted >= majority && self.has_clean_majority(state) {
-            return Outcome::Won { electors: BTreeMap::new() };
+        let granted = configuration.voters.iter().filter(|voter| self.is_granted_by(voter.key)).count();
+
+        if granted >= majority {
+            if self.has_clean_majority(state) {
+                return Outcome::Won(Victory::Majority);
+            }
+            let waits_for_nobody =
+                granted == voters || self.has_all_data_voters(state) || state.has_stopped_waiting_for_all(now);
+            if waits_for_nobody && state.may_give_up_records() {
+                let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
+                return Outcome::Won(Victory::Unanimous(electors));
+            }
         }
-        let wins_without_clean_majority =
-            granted == voters || self.has_all_data_voters(state) || state.has_stopped_waiting_for_all(now);
-        if granted >= majority && wins_without_clean_majority && state.may_give_up_records() {
-            let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
-            return Outcome::Won { electors };
+
+        let against = configuration.voters.iter().filter(|voter| self.counts_against(voter.key, state)).count();
+        if against > voters - majority { Outcome::Lost } else { Outcome::Open }
+    }
+
+    /// Whether the candidate cannot expect the vote of `voter` any more.
+    fn counts_against(&self, voter: ReplicaKey, state: &State) -> bool {
+        if self.denied.contains(&voter) {
+            return true;
         }
         // Among slow brokers, waiting out the timeout for a dead voter would take many seconds (rule V2).
-        let is_absent = |key| !state.is_reachable(key) && !self.is_granted_by(key) && !state.majority_time().is_zero();
-        let denied =
-            configuration.voters.iter().filter(|it| self.denied.contains(&it.key) || is_absent(it.key)).count();
-        if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
+        let are_brokers_slow = !state.majority_time().is_zero();
+        are_brokers_slow && !state.is_reachable(voter) && !self.is_granted_by(voter)
     }
 
     /// Whether a majority of the voters has granted its vote, counting only voters that cannot have lost records (are
@@ -85,9 +104,8 @@ impl Votes {
     /// (rule R13).
     #[mutation(UncleanMajority => true)]
     fn has_clean_majority(&self, state: &State) -> bool {
-        let is_clean =
-            |(key, grant): &(&ReplicaKey, &Grant)| !grant.is_recovering && state.configuration().voter(**key).is_some();
-        let clean = self.granted.iter().filter(is_clean).count();
+        let grants = state.configuration().voters.iter().filter_map(|voter| self.granted.get(&voter.key));
+        let clean = grants.filter(|grant| !grant.is_recovering).count();
         clean >= state.configuration().majority() && !state.is_recovering()
     }
 

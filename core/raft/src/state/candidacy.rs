@@ -120,8 +120,10 @@ impl State {
     /// partition is not new, or if this replica is the preferred leader itself.
     #[mutation(HurryFirstElection => None)]
     pub(crate) fn first_to_lead(&self) -> Option<ReplicaKey> {
-        self.preferred_leader()
-            .filter(|first| *first != self.me.key && self.is_new_partition() && !self.is_drained(*first))
+        if !self.is_new_partition() {
+            return None;
+        }
+        self.preferred_leader().filter(|first| *first != self.me.key && !self.is_drained(*first))
     }
 
     /// Returns how long to wait before starting an election. The delays of the reachable voters are staggered in
@@ -131,14 +133,21 @@ impl State {
         if self.configuration().voters.len() == 1 {
             return Duration::ZERO;
         }
-        let (head_start, is_first_awaited) = match self.first_to_lead() {
-            _ if self.stands_back() => (self.first_timeout() * 2, false),
-            Some(first) if self.is_reachable(first) => (self.first_timeout() * 2, true),
-            Some(_) => (self.settings.jitter, false),
-            None => (Duration::ZERO, false),
+
+        let first = self.first_to_lead();
+        let is_first_awaited = !self.stands_back() && first.is_some_and(|first| self.is_reachable(first));
+        let head_start = if is_first_awaited || self.stands_back() {
+            self.first_timeout() * 2
+        } else if first.is_some() {
+            self.settings.jitter
+        } else {
+            Duration::ZERO
         };
-        let asks = |key: &ReplicaKey| (is_first_awaited || self.is_reachable(*key)) && !self.is_drained(*key);
-        let rank = self.configuration().data_voters().filter(asks).take_while(|key| *key != self.me.key).count();
+
+        // In a new partition, a voter that is unreachable may only not have connected yet.
+        let may_be_rival = |key: &ReplicaKey| (is_first_awaited || self.is_reachable(*key)) && !self.is_drained(*key);
+        let rivals = self.configuration().data_voters().filter(may_be_rival);
+        let rank = rivals.take_while(|key| *key != self.me.key).count();
         head_start + self.delay_of_rank(rank)
     }
 
@@ -174,8 +183,10 @@ impl State {
     pub(crate) fn pause_after_defeat(&mut self) -> Duration {
         let base = self.settings.election_timeout;
         let ahead = self.configuration().data_voters().take_while(|key| *key != self.me.key);
-        let turn = ahead.filter(|key| self.is_reachable(*key)).fold(1_u32, |turn, _| turn + 2) * self.majority_time();
-        turn + (base / 2 + self.random.delay_below(self.election.timeout(base))) * self.election.restraint()
+        let rivals_ahead = ahead.filter(|key| self.is_reachable(*key)).count();
+        let turn = self.majority_time() * u32::try_from(2 * rivals_ahead + 1).unwrap_or(u32::MAX);
+        let backoff = base / 2 + self.random.delay_below(self.election.timeout(base));
+        turn + backoff * self.election.restraint()
     }
 
     /// How long a voter waits after it has granted its vote, before it asks for votes itself.

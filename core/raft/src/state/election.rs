@@ -84,9 +84,14 @@ impl ElectionState {
         u32::try_from(lost).unwrap_or(0)
     }
 
-    /// Notes the end of a pre-vote round, or with `true` a reason to expect an answer to the next.
-    pub(crate) const fn count_round(&mut self, is_answered: bool) {
-        self.unanswered = if is_answered { 0 } else { self.unanswered.saturating_add(1) };
+    /// Notes the end of a pre-vote round that no voter has answered.
+    pub(crate) const fn count_unanswered_round(&mut self) {
+        self.unanswered = self.unanswered.saturating_add(1);
+    }
+
+    /// Notes a reason to expect answers to the next pre-vote round, such as an answer or a new session.
+    pub(crate) const fn expect_answers(&mut self) {
+        self.unanswered = 0;
     }
 
     /// The factor of the pause after a lost election.

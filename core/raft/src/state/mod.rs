@@ -73,6 +73,7 @@ impl State {
     pub(crate) fn restored(me: ReplicaInstance, found: Restored, settings: Settings, seed: u64) -> Self {
         let log = Log::restored(&found);
         let epoch = found.epoch.max(log.position().epoch);
+        let voted_for = if epoch == found.epoch { found.voted_for } else { None };
         Self {
             me,
             is_witness: found.witness,
@@ -86,7 +87,7 @@ impl State {
             streams: 0,
             conditions: None,
             absent_at: Instant::ZERO,
-            election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
+            election: ElectionState::new(epoch, voted_for),
             log,
             copying: CompactionState::default(),
             members: Members::new(found.configuration),

@@ -21,7 +21,7 @@ pub(super) struct Absences {
 }
 
 impl Leader {
-    pub(super) fn settle_absence(&mut self, now: Instant, state: &State) {
+    pub(super) fn confirm_after_absence(&mut self, now: Instant, state: &State) {
         let absent_at = state.absent_at;
         if absent_at <= self.absences.confirmed || now < elections_ended_at(state) {
             return;

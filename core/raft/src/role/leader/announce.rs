@@ -25,7 +25,9 @@ impl Leader {
                 Self::announce_to(key, state, out);
                 self.send_end_of_stream(key, state, out);
             }
-            self.progress.iter_mut().for_each(|(_, progress)| progress.expect_fetch());
+            for (_, progress) in self.progress.iter_mut() {
+                progress.expect_fetch();
+            }
             self.unanswered = self.unanswered.saturating_add(1);
         }
         let planned = if is_due { Instant::NEVER } else { self.announce_at };
@@ -43,9 +45,8 @@ impl Leader {
 /// Returns `NEVER` if `has_absent` is false, meaning that every reachable member has a fetch pending at the leader.
 #[mutation(AnnounceOnce => Instant::NEVER)]
 fn next_announcement(now: Instant, planned: Instant, has_absent: bool, pause: Duration) -> Instant {
-    match planned {
-        _ if !has_absent => Instant::NEVER,
-        Instant::NEVER => now.after(pause),
-        planned => planned,
+    if !has_absent {
+        return Instant::NEVER;
     }
+    if planned == Instant::NEVER { now.after(pause) } else { planned }
 }

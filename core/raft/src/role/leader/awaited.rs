@@ -46,8 +46,10 @@ impl FetchedOffsets {
         let unknown =
             |key| Member { copies_to: Offset::MAX, stuck_since: state.sessions.silent_since(key), ..Member::default() };
         let mut members = LiteMap::new();
-        for key in others(state).filter(|_| state.copying.keeps_tombstones()) {
-            members.insert(key, unknown(key));
+        if state.copying.keeps_tombstones() {
+            for key in others(state) {
+                members.insert(key, unknown(key));
+            }
         }
         Self(members)
     }
@@ -66,7 +68,7 @@ impl FetchedOffsets {
     }
 
     /// Gives up members that are stuck, and decides whether all replicas keep their tombstones.
-    pub(super) fn settle(&mut self, now: Instant, state: &mut State) {
+    pub(super) fn update(&mut self, now: Instant, state: &mut State) {
         if state.copying.own().compared == 0 {
             return state.copying.keep_tombstones(false);
         }

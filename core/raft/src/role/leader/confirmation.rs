@@ -45,9 +45,11 @@ impl Leader {
     /// Makes the voters fetch again if a restored replica waits for that.
     pub(super) fn ask_for_confirmation(&mut self, state: &State, out: &mut Vec<Effect>) {
         if std::mem::take(&mut self.confirmation.is_wanted) {
-            let voters = state.configuration().voters.iter().map(|voter| voter.key);
-            let others = voters.filter(|key| *key != state.key() && state.sessions.is_up(*key));
-            others.for_each(|key| Self::announce_to(key, state, out));
+            for voter in &state.configuration().voters {
+                if voter.key != state.key() && state.sessions.is_up(voter.key) {
+                    Self::announce_to(voter.key, state, out);
+                }
+            }
         }
     }
 
@@ -72,7 +74,10 @@ impl Leader {
 
     /// The commit offset for the fetch of `key`, from which it may recover.
     pub(super) fn commit_for(&self, key: ReplicaKey, request: &FetchRequest, state: &State) -> Option<Offset> {
-        self.commit.filter(|_| !request.recovering || self.is_confirmed_for(key, state))
+        if request.recovering && !self.is_confirmed_for(key, state) {
+            return None;
+        }
+        self.commit
     }
 
     /// Whether `key` is not restored, or enough other voters have fetched since it has appeared: all of them, or so many

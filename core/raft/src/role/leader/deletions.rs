@@ -32,7 +32,7 @@ impl Leader {
     /// Notes when the deletions of earlier epochs are settled. The last stable offset depends on the log start offset.
     /// So a leader reports it only after it has applied the deletions that it has learned, and once no later leader
     /// can lack the ones that it knows.
-    pub(super) fn settle_deletions(&mut self, state: &State) {
+    pub(super) fn note_settled_deletions(&mut self, state: &State) {
         self.has_settled_deletions =
             self.has_settled_deletions || (state.log.high_watermark() >= self.start && self.shares_log_start(state));
         self.knows_deletions =

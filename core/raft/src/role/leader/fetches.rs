@@ -77,7 +77,8 @@ impl Leader {
         if let Some(progress) = self.progress.get_mut(&to) {
             progress.answered();
             if response.stream != 0 {
-                progress.streamed(response.position.offset, upto.filter(|_| needs_host), self.in_sync.is_full(to));
+                let served_upto = if needs_host { upto } else { None };
+                progress.streamed(response.position.offset, served_upto, self.in_sync.is_full(to));
             }
         }
         if needs_host {
@@ -166,9 +167,12 @@ impl Leader {
         if !configuration.is_witness(key) {
             return Some(state.log.end());
         }
+        if self.awaits_partner.is_some() {
+            return None;
+        }
         let held = configuration.data_voters().filter_map(|voter| self.match_of(voter, state));
         let committable = nth_largest(held, configuration.majority() - 1);
-        self.pauses.limit(self.held_by_in_sync(state).min(committable)).filter(|_| self.awaits_partner.is_none())
+        self.pauses.limit(self.held_by_in_sync(state).min(committable))
     }
 
     /// Whether a response without records and epochs would still change the follower's state.
@@ -215,7 +219,10 @@ impl State {
     /// The tiered offset, if the follower needs it and knows another one.
     fn newer_tiered(&self, follower: ReplicaKey, request: &FetchRequest) -> Option<Tiered> {
         let announced = self.log.tiers().announced();
-        announced.filter(|_| announced != request.tiered && !self.configuration().is_witness(follower))
+        if announced == request.tiered || self.configuration().is_witness(follower) {
+            return None;
+        }
+        announced
     }
 
     /// Whether to send the configuration to the follower: its copy is outdated, and no further change is pending here.

@@ -24,7 +24,7 @@ pub(crate) struct InSync {
     members: LiteMap<ReplicaKey, InSyncKind>,
     provisional_until: Instant,
     /// Voters that were just promoted and have not joined the in-sync set yet. The value is the time at which the
-    /// leader stops expecting the voter, or `None` until `settle_expected` sets it.
+    /// leader stops expecting the voter, or `None` until `expire_expected` sets it.
     expected: BTreeMap<ReplicaKey, Option<Instant>>,
 }
 
@@ -79,7 +79,7 @@ impl InSync {
 
     /// Stops expecting a promoted voter once it has joined the in-sync set, is no longer a data voter, is unreachable,
     /// or has not joined within `lag_max`.
-    fn settle_expected(&mut self, now: Instant, state: &State) {
+    fn expire_expected(&mut self, now: Instant, state: &State) {
         if self.expected.is_empty() {
             return;
         }
@@ -139,8 +139,11 @@ impl Leader {
     /// Returns whether a replica has left or joined.
     pub(super) fn update_in_sync(&mut self, now: Instant, state: &State) -> bool {
         let end = state.log.end();
-        let tracked = self.progress.iter_mut().filter(|(key, _)| self.in_sync.contains(**key));
-        tracked.for_each(|(_, progress)| progress.track(now, end));
+        for (key, progress) in self.progress.iter_mut() {
+            if self.in_sync.contains(*key) {
+                progress.track(now, end);
+            }
+        }
         let leaving: Vec<ReplicaKey> = self.in_sync.members().filter(|key| self.leaves(*key, now, state)).collect();
         let voters = state.configuration().data_voters().filter(|key| !self.in_sync.is(*key, InSyncKind::Full));
         let joining: Vec<ReplicaKey> = voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).collect();
@@ -154,7 +157,7 @@ impl Leader {
                 progress.restart_lag(now, end);
             }
         }
-        self.in_sync.settle_expected(now, state);
+        self.in_sync.expire_expected(now, state);
         has_changed
     }
 

@@ -120,7 +120,9 @@ impl Leader {
     /// The leader forgets what an added member has acknowledged earlier. That replica may have been a member before,
     /// and deleted its log when it was removed, without a restart that the leader would notice.
     pub(crate) fn members_changed(&mut self, before: &Configuration, next: &Configuration) {
-        next.data_voters().filter(|key| !before.is_data_voter(*key)).for_each(|key| self.in_sync.expect(key));
+        for promoted in next.data_voters().filter(|key| !before.is_data_voter(*key)) {
+            self.in_sync.expect(promoted);
+        }
         for joined in self.newcomers.changed(before, next) {
             if let Some(progress) = self.progress.get_mut(&joined) {
                 progress.forget_match();

@@ -1,6 +1,7 @@
 //! The leader role: the replica appends records, counts acknowledgements, and moves the high watermark.
 
 mod absence;
+mod advance;
 mod announce;
 mod awaited;
 mod compaction;
@@ -16,17 +17,15 @@ mod pause;
 mod probes;
 mod progress;
 mod quorum;
-mod settle;
 mod stragglers;
 mod stream;
 mod transfer;
 mod watermark;
 
-use std::collections::BTreeMap;
-
 use litemap::LiteMap;
-use millrace_types::{Incarnation, Instant, Offset};
+use millrace_types::{Instant, Offset};
 
+use super::Electors;
 use crate::configuration::Configuration;
 use crate::counters::ResignReason;
 use crate::identity::ReplicaKey;
@@ -69,7 +68,7 @@ pub(crate) struct Leader {
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
     sent_to_witness: Option<Offset>,
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
-    electors: BTreeMap<ReplicaKey, Incarnation>,
+    electors: Electors,
     transfer: Option<Transfer>,
     giving_way: Option<give_way::GivingWay>,
     /// While this is set, the witness gets no further offsets. The leader looks again at this time.
@@ -90,13 +89,7 @@ pub(crate) struct Resignation {
 impl Leader {
     /// The leader of the epoch that begins at `start`. `members` is the current configuration, stamped with that epoch.
     /// `electors` lists the voters of a unanimous election, and is otherwise empty.
-    pub(crate) fn new(
-        now: Instant,
-        start: Offset,
-        members: &Configuration,
-        electors: BTreeMap<ReplicaKey, Incarnation>,
-        state: &State,
-    ) -> Self {
+    pub(crate) fn new(now: Instant, start: Offset, members: &Configuration, electors: Electors, state: &State) -> Self {
         Self {
             start,
             since: now,

@@ -26,7 +26,7 @@ impl WatermarkUpdate {
         Self { high_watermark, ..Self::default() }
     }
 
-    pub(super) fn settle(&mut self, now: Instant, high_watermark: Offset, delay: Duration) {
+    pub(super) fn update(&mut self, now: Instant, high_watermark: Offset, delay: Duration) {
         let is_busy = now < self.busy_until;
         self.is_held &= is_busy;
         if high_watermark > self.high_watermark {
@@ -51,22 +51,22 @@ mod tests {
     fn a_rise_waits_only_if_it_follows_another_closely() {
         let mut news = WatermarkUpdate::new(0);
         let at = |millis: u64| Instant::from_micros(millis * 1_000);
-        let mut settle = |millis, high_watermark| {
-            news.settle(at(millis), high_watermark, Duration::from_millis(100));
+        let mut update = |millis, high_watermark| {
+            news.update(at(millis), high_watermark, Duration::from_millis(100));
             news.is_held().then(|| news.deadline())
         };
-        assert_eq!(settle(0, 1), None);
-        assert_eq!(settle(99, 2), Some(at(199)));
-        assert_eq!(settle(198, 2), Some(at(199)));
-        assert_eq!(settle(199, 2), None);
-        assert_eq!(settle(200, 3), None);
+        assert_eq!(update(0, 1), None);
+        assert_eq!(update(99, 2), Some(at(199)));
+        assert_eq!(update(198, 2), Some(at(199)));
+        assert_eq!(update(199, 2), None);
+        assert_eq!(update(200, 3), None);
     }
 
     #[test]
     fn without_a_delay_nothing_waits() {
         let mut news = WatermarkUpdate::new(0);
         for high_watermark in 1..3 {
-            news.settle(Instant::ZERO, high_watermark, Duration::ZERO);
+            news.update(Instant::ZERO, high_watermark, Duration::ZERO);
             assert!(!news.is_held());
         }
     }

@@ -52,7 +52,7 @@ pub(super) struct PauseTrial {
 }
 
 impl PauseTrial {
-    fn settle(&mut self, now: Instant, matched: Option<Offset>, next: (Offset, Instant)) {
+    fn observe(&mut self, now: Instant, matched: Option<Offset>, next: (Offset, Instant)) {
         let (target, until) = *self.trial.get_or_insert(next);
         if matched >= Some(target) || until < now {
             *self = Self { trial: Some(next), is_kept: now <= until };
@@ -88,19 +88,21 @@ impl Leader {
 
     /// Ends a pause that is over, and begins one if the commit is about to leave a waiting replica behind.
     #[mutation(OutrunNewcomer)]
-    pub(super) fn settle_pause(&mut self, now: Instant, state: &State) {
+    pub(super) fn pause_for_newcomers(&mut self, now: Instant, state: &State) {
         if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
             self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
         }
         let until = || now.after(state.proving_time());
         let has_outsider = self.progress.len() >= self.in_sync.len();
-        if let Some(commit) = self.commit.filter(|_| has_outsider) {
+        if has_outsider && let Some(commit) = self.commit {
             let goal = (commit, until());
             for (_, progress) in self.progress.iter_mut() {
-                progress.pace.settle(now, progress.matched(), goal);
+                progress.pace.observe(now, progress.matched(), goal);
             }
         }
-        if let Some(target) = (has_outsider || self.pauses.is_wanted).then(|| self.due_target(now, state)).flatten() {
+        if (has_outsider || self.pauses.is_wanted)
+            && let Some(target) = self.due_target(now, state)
+        {
             self.pauses.running = Some(Pause { target, since: now, until: until(), is_reached: false });
             self.pauses.is_wanted = false;
         }

@@ -46,7 +46,9 @@ impl Leader {
     }
 
     pub(crate) fn on_probe_answer(&mut self, from: ReplicaKey, number: u64) {
-        if let Some(progress) = self.progress.get_mut(&from).filter(|_| number == self.probes.sent) {
+        if number == self.probes.sent
+            && let Some(progress) = self.progress.get_mut(&from)
+        {
             progress.set_probed(number);
         }
     }
@@ -67,7 +69,9 @@ impl Leader {
             if voters.clone().filter(has_answered).count() < members.majority() {
                 if self.probes.send_at <= now {
                     let probe = Probe { epoch: state.epoch(), number, is_answer: false };
-                    voters.filter(|key| !has_answered(key)).for_each(|key| state.send(key, Message::Probe(probe), out));
+                    for key in voters.filter(|key| !has_answered(key)) {
+                        state.send(key, Message::Probe(probe), out);
+                    }
                     self.probes.send_at = now.after(state.settings().answer_timeout() / 4);
                 }
                 return;

@@ -108,7 +108,7 @@ impl Progress {
 
     /// The replica's pending fetch, which the leader holds until it has something new to send.
     pub(crate) fn waiting(&self) -> Option<&FetchRequest> {
-        self.request.as_ref().filter(|_| self.is_waiting)
+        if self.is_waiting { self.request.as_ref() } else { None }
     }
 
     pub(super) const fn request(&self) -> Option<&FetchRequest> {

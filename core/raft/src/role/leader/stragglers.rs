@@ -58,7 +58,7 @@ pub(super) struct Trailing {
 }
 
 impl Trailing {
-    fn settle(&mut self, now: Instant, matched: Option<Offset>, allowance: impl FnOnce() -> Duration) {
+    fn observe(&mut self, now: Instant, matched: Option<Offset>, allowance: impl FnOnce() -> Duration) {
         if let Some((offset, since)) = self.awaited {
             let waited = now.since(since);
             let allowance = if waited > MIN_ALLOWANCE { allowance() } else { MIN_ALLOWANCE };
@@ -129,10 +129,13 @@ impl Leader {
         for (key, progress) in self.progress.iter_mut() {
             let matched = progress.matched();
             let trailing = &mut progress.trailing;
-            trailing.settle(now, matched, || MIN_ALLOWANCE + 2 * state.speed(*key).distance + 4 * state.usual_flush());
+            trailing.observe(now, matched, || MIN_ALLOWANCE + 2 * state.speed(*key).distance + 4 * state.usual_flush());
             if !state.sessions.is_up(*key) || !(trailing.trails() || self.in_sync.is_full(*key)) {
                 trailing.awaited = None;
-            } else if let Some(offset) = by_enough.filter(|_| trailing.awaited.is_none() && matched < by_enough) {
+            } else if trailing.awaited.is_none()
+                && matched < by_enough
+                && let Some(offset) = by_enough
+            {
                 trailing.begin(now, offset);
             }
             trailing.is_overdue &= trailing.awaited.is_some();

@@ -95,7 +95,10 @@ impl Stream {
 
     /// After a response without records the stream waits for the next fetch, since the host cannot read them now.
     fn served(&mut self, offsets: Range<Offset>, bytes: usize, window: usize) {
-        let Some(upto) = self.serving.filter(|_| offsets.start == self.sent && !offsets.is_empty()) else { return };
+        if offsets.start != self.sent || offsets.is_empty() {
+            return;
+        }
+        let Some(upto) = self.serving else { return };
         self.sent = offsets.end;
         if self.kind == Kind::Live {
             self.serving = None;

@@ -37,7 +37,7 @@ impl Leader {
     }
 
     /// Returns a resignation once the successor of a pending transfer has caught up. Abandons the transfer on timeout.
-    pub(super) fn settle_transfer(
+    pub(super) fn complete_transfer(
         &mut self,
         now: Instant,
         state: &State,

@@ -9,7 +9,7 @@ use crate::state::State;
 
 impl Leader {
     /// Does the leader's work that is due. Returns a resignation if the leader cannot continue.
-    pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
+    pub(crate) fn advance(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
         self.establish_configuration(state);
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: ResignReason::NoMajority, successor: None });
@@ -18,9 +18,9 @@ impl Leader {
             return Some(resignation);
         }
         self.time_followers(now, state);
-        self.settle_pause(now, state);
+        self.pause_for_newcomers(now, state);
         self.update_commit(state);
-        self.settle_absence(now, state);
+        self.confirm_after_absence(now, state);
         if self.cannot_commit(state) {
             return Some(Resignation { why: ResignReason::TooManyRecover, successor: None });
         }
@@ -31,24 +31,31 @@ impl Leader {
             self.update_in_sync(now, state);
             self.update_high_watermark(state);
         }
-        self.news.settle(now, state.log.high_watermark(), state.settings().watermark_delay);
+        self.news.update(now, state.log.high_watermark(), state.settings().watermark_delay);
         self.follow_deletions(state, out);
-        self.settle_deletions(state);
-        self.awaited.settle(now, state);
+        self.note_settled_deletions(state);
+        self.awaited.update(now, state);
         self.serve(state, out);
         self.announce(now, state, out);
         self.ask_for_confirmation(state, out);
         self.probe(now, state, out);
-        self.give_way(now, state).or_else(|| self.settle_transfer(now, state, out))
+        self.give_way(now, state).or_else(|| self.complete_transfer(now, state, out))
     }
 
     /// The leader's next timeout.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
-        let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
-        let transfer = transfer.min(self.giving_way.map_or(Instant::NEVER, |it| it.deadline));
-        let members = self.in_sync_deadline(state).min(self.awaited.deadline(state)).min(self.probes.deadline());
-        let delays =
-            self.news.deadline().min(self.pauses.deadline()).min(self.awaits_partner.unwrap_or(Instant::NEVER));
-        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(delays)
+        let deadlines = [
+            self.quorum_deadline(state),
+            self.in_sync_deadline(state),
+            self.announce_at,
+            self.awaited.deadline(state),
+            self.probes.deadline(),
+            self.news.deadline(),
+            self.pauses.deadline(),
+            self.awaits_partner.unwrap_or(Instant::NEVER),
+            self.transfer.map_or(Instant::NEVER, |transfer| transfer.until),
+            self.giving_way.map_or(Instant::NEVER, |giving_way| giving_way.deadline),
+        ];
+        deadlines.into_iter().fold(Instant::NEVER, Instant::min)
     }
 }
