@@ -171,7 +171,7 @@ impl Directory {
     /// Updates the table of leaderless partitions after the partition's leader may have changed. Returns the requests
     /// whose wait is over; the caller must answer them.
     #[must_use = "the returned requests must be answered"]
-    pub fn settle(&self, now: Instant, partition: &TopicPartition) -> Vec<ReplyTo> {
+    pub fn update_leaderless(&self, now: Instant, partition: &TopicPartition) -> Vec<ReplyTo> {
         let image = self.image();
         let exists =
             image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition)).is_some();

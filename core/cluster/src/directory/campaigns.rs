@@ -186,12 +186,14 @@ impl Campaigns {
     /// The time at which [`Campaigns::next`] must be called, even if no election ends.
     pub(crate) fn deadline(&self, has_session: bool) -> Instant {
         let first_attempts = if has_session { self.first_attempts.members.len() } else { 0 };
-        match self.is_full() {
-            _ if first_attempts + self.retries.members.len() == 0 => Instant::NEVER,
-            true if self.notified.is_empty() => Instant::NEVER,
-            true => self.stalled_at,
-            false => Instant::ZERO,
+        if first_attempts + self.retries.members.len() == 0 {
+            return Instant::NEVER;
         }
+        if !self.is_full() {
+            return Instant::ZERO;
+        }
+        // Only first attempts lose their permits with time.
+        if self.notified.is_empty() { Instant::NEVER } else { self.stalled_at }
     }
 
     /// The first attempts that wait, the next one first.

@@ -67,7 +67,7 @@ pub struct AddressFinder {
     pause: Duration,
     next_round: Instant,
     rounds: usize,
-    discovery_server: BTreeSet<PeerAddress>,
+    pending: BTreeSet<PeerAddress>,
     /// The addresses that refuse this broker, each with the time at which its refusal is next reported to the operator.
     refusing: BTreeMap<PeerAddress, Instant>,
 }
@@ -83,7 +83,7 @@ impl AddressFinder {
             pause: FIRST_PAUSE,
             next_round: Instant::ZERO,
             rounds: 0,
-            discovery_server: BTreeSet::new(),
+            pending: BTreeSet::new(),
             refusing: BTreeMap::new(),
         }
     }
@@ -125,7 +125,7 @@ impl AddressFinder {
         let addresses = missing.iter().chain(third).map(|other| &other.address).chain(&self.seeds);
         let addresses: BTreeSet<&PeerAddress> = addresses.collect();
         self.refusing.retain(|address, _| addresses.contains(address));
-        addresses.into_iter().filter(|address| self.discovery_server.insert((*address).clone())).cloned().collect()
+        addresses.into_iter().filter(|address| self.pending.insert((*address).clone())).cloned().collect()
     }
 
     /// Handles the `answers` to a discovery request that was sent to `to`, or its failure.
@@ -136,7 +136,7 @@ impl AddressFinder {
         to: &PeerAddress,
         answers: &Answers,
     ) -> DiscoveryOutcome {
-        self.discovery_server.remove(to);
+        self.pending.remove(to);
         let mut greeted = DiscoveryOutcome::default();
         for member in answers.iter().flatten().filter_map(Answer::bound) {
             match &member.verdict {

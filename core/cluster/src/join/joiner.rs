@@ -77,7 +77,7 @@ pub enum JoinEffect {
 pub struct Joiner {
     unformatted: Unformatted,
     /// The token of the discovery request in progress at each address. One at a time keeps the answers in order.
-    discovery_server: BTreeMap<PeerAddress, u64>,
+    pending: BTreeMap<PeerAddress, u64>,
     last_token: u64,
     /// The discovery request that was sent last. If the request changes, it is sent at once, without waiting for the
     /// timer.
@@ -96,7 +96,7 @@ impl Joiner {
     pub fn new(options: JoinOptions) -> Self {
         Self {
             unformatted: Unformatted::new(options),
-            discovery_server: BTreeMap::new(),
+            pending: BTreeMap::new(),
             last_token: 0,
             last_discovery: None,
             wait: None,
@@ -124,7 +124,7 @@ impl Joiner {
             Decision::Name(founder) => {
                 // The discovery requests in progress may have been answered before this decision, so their answers must
                 // not count.
-                self.discovery_server.clear();
+                self.pending.clear();
                 out.push(JoinEffect::Name(founder));
             }
             Decision::Bind(binding) => {
@@ -144,11 +144,11 @@ impl Joiner {
         let discovery = self.unformatted.discovery();
         let again = again || self.last_discovery.as_ref() != Some(&discovery);
         let targets = self.unformatted.targets();
-        self.discovery_server.retain(|to, _| targets.contains(&to));
+        self.pending.retain(|to, _| targets.contains(&to));
         for to in targets {
-            if !self.discovery_server.contains_key(to) && (again || !self.unformatted.has_result(to)) {
+            if !self.pending.contains_key(to) && (again || !self.unformatted.has_result(to)) {
                 self.last_token += 1;
-                self.discovery_server.insert(to.clone(), self.last_token);
+                self.pending.insert(to.clone(), self.last_token);
                 out.push(JoinEffect::DiscoveryRequest {
                     token: self.last_token,
                     to: to.clone(),
@@ -188,7 +188,7 @@ impl Core for Joiner {
             JoinEvent::Start => self.reported.1 = now,
             JoinEvent::Timer => {}
             JoinEvent::Answered { token, answers } => {
-                let Some((name, _)) = self.discovery_server.extract_if(.., |_, known| *known == token).next() else {
+                let Some((name, _)) = self.pending.extract_if(.., |_, known| *known == token).next() else {
                     return;
                 };
                 self.unformatted.note(name, answers);

@@ -78,24 +78,29 @@ impl Leaders {
 
     /// Handles a change in the local replica's view. Notifies the peers if this broker has gained or lost the
     /// partition's leadership, or still leads but the epoch or the in-sync replicas have changed.
-    fn view(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
-        let view = self.directory.partition(&partition);
-        let led = view.as_ref().and_then(|view| view.leader_epoch().map(|epoch| (epoch, view.in_sync_brokers())));
-        let entry = match led {
-            Some((epoch, in_sync)) => {
-                let in_sync = if in_sync.is_empty() { vec![self.me] } else { in_sync.to_vec() };
-                Entry::Leads { epoch, in_sync }
-            }
-            None => match self.owned.get(partition) {
-                Some(Entry::Leads { epoch, .. }) => Entry::Left { epoch: *epoch },
-                Some(Entry::Left { .. }) | None => return self.settle(now, partition, out),
-            },
-        };
-        if self.owned.put(partition, entry) {
+    fn on_view_change(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
+        if let Some(entry) = self.own_entry(partition)
+            && self.owned.put(partition, entry)
+        {
             self.announce(out);
             self.forget_left();
         }
-        self.settle(now, partition, out);
+        self.note_leader_change(now, partition, out);
+    }
+
+    /// The entry that the peers must have for the local replica. `None` if it does not lead, and they know that.
+    fn own_entry(&self, partition: TopicPartition) -> Option<Entry> {
+        if let Some(view) = self.directory.partition(&partition)
+            && let Some(epoch) = view.leader_epoch()
+        {
+            let in_sync = view.in_sync_brokers();
+            let in_sync = if in_sync.is_empty() { vec![self.me] } else { in_sync.to_vec() };
+            return Some(Entry::Leads { epoch, in_sync });
+        }
+        match self.owned.get(partition)? {
+            Entry::Leads { epoch, .. } => Some(Entry::Left { epoch: *epoch }),
+            Entry::Left { .. } => None,
+        }
     }
 
     fn announce(&mut self, out: &mut Vec<LeadersEffect>) {
@@ -121,9 +126,9 @@ impl Leaders {
         self.lost.remove(&broker);
         self.directory.hints().set_just_lost(broker, false);
         for partition in self.directory.leaderless().open() {
-            self.settle(now, partition, out);
+            self.note_leader_change(now, partition, out);
         }
-        self.resolve(broker, out);
+        self.answer_reachability(broker, out);
     }
 
     fn peer_down(&mut self, now: Instant, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
@@ -135,9 +140,9 @@ impl Leaders {
         let led: Vec<TopicPartition> =
             self.remotes.get(&broker).iter().flat_map(|remote| remote.entries.keys()).copied().collect();
         for partition in led {
-            self.settle(now, partition, out);
+            self.note_leader_change(now, partition, out);
         }
-        self.resolve(broker, out);
+        self.answer_reachability(broker, out);
     }
 
     /// Removes brokers from the clients' broker list once they have been unreachable for [`LISTED_AFTER_LOSS`].
@@ -149,12 +154,12 @@ impl Leaders {
     }
 
     /// Answers the requests that waited to learn whether `broker` is reachable.
-    fn resolve(&self, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
+    fn answer_reachability(&self, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.leaderless().resolve(broker).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));
     }
 
-    fn message(&mut self, now: Instant, from: ReplicaInstance, body: Bytes, out: &mut Vec<LeadersEffect>) {
+    fn on_message(&mut self, now: Instant, from: ReplicaInstance, body: Bytes, out: &mut Vec<LeadersEffect>) {
         let broker = from.key.broker;
         match LeadersMessage::decode(body) {
             Ok(LeadersMessage::Update { stream, number, complete, entries }) => {
@@ -171,9 +176,11 @@ impl Leaders {
                     self.forget_left();
                 }
             }
-            Ok(LeadersMessage::Transfer { partition, to })
-                if leaves_racks(&self.directory.image(), partition, self.me, to) => {}
-            Ok(LeadersMessage::Transfer { partition, to }) => self.transfer(partition, to, out),
+            Ok(LeadersMessage::Transfer { partition, to }) => {
+                if !leaves_racks(&self.directory.image(), partition, self.me, to) {
+                    self.transfer(partition, to, out);
+                }
+            }
             Err(error) => tracing::warn!(%broker, %error, "dropped a malformed message about leaders"),
         }
     }
@@ -224,7 +231,7 @@ impl Leaders {
         for partition in touched {
             if self.publish(partition) {
                 self.hint_replica(partition, from, out);
-                self.settle(now, partition, out);
+                self.note_leader_change(now, partition, out);
             }
         }
     }
@@ -258,8 +265,8 @@ impl Leaders {
 
     /// If the partition has a leader, answers the waiting leader lookups, and the ElectLeaders calls that asked for
     /// this leader. Otherwise marks the partition as leaderless, unless it was deleted.
-    fn settle(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
-        let waiting = self.directory.settle(now, &partition).into_iter();
+    fn note_leader_change(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
+        let waiting = self.directory.update_leaderless(now, &partition).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));
         if let Some(leader) = self.directory.leader(&partition) {
             self.elections.led(partition, leader.broker, out);
@@ -268,11 +275,11 @@ impl Leaders {
 
     /// Tells the local replica to hand leadership over to broker `to`, if the replica leads and `to` is in sync.
     fn transfer(&self, partition: TopicPartition, to: BrokerId, out: &mut Vec<LeadersEffect>) {
-        let Some(view) = self.directory.partition(&partition).filter(|view| view.leader_epoch().is_some()) else {
+        let Some(view) = self.directory.partition(&partition) else { return };
+        if view.leader_epoch().is_none() || !view.in_sync_brokers().contains(&to) {
             return;
-        };
-        let image = self.directory.image();
-        if let Some(broker) = image.broker(to).filter(|_| view.in_sync_brokers().contains(&to)) {
+        }
+        if let Some(broker) = self.directory.image().broker(to) {
             let to = ReplicaKey { broker: to, directory: broker.directory };
             out.push(LeadersEffect::Transfer { partition, to });
         }
@@ -321,10 +328,12 @@ impl Core for Leaders {
 
     fn step(&mut self, now: Now, event: LeadersEvent, out: &mut Vec<LeadersEffect>) {
         match event {
-            LeadersEvent::View(partition) | LeadersEvent::Unhosted(partition) => self.view(now.instant, partition, out),
+            LeadersEvent::View(partition) | LeadersEvent::Unhosted(partition) => {
+                self.on_view_change(now.instant, partition, out)
+            }
             LeadersEvent::Reachable(peer) => self.peer_up(now.instant, peer.key.broker, out),
             LeadersEvent::Unreachable(broker) => self.peer_down(now.instant, broker, out),
-            LeadersEvent::Subsystem { from, body } => self.message(now.instant, from, body, out),
+            LeadersEvent::Subsystem { from, body } => self.on_message(now.instant, from, body, out),
             LeadersEvent::Elect { from, partition, to, deadline } => self.elect(from, partition, to, deadline, out),
             LeadersEvent::Timer => {
                 self.timer = Instant::NEVER;

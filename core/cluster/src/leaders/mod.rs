@@ -20,8 +20,8 @@
 //!    [`LeadersEvent::Subsystem`].
 //! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
 //! 4. Call [`LeaderlessPartitions::begin`] when the metadata core announces new partitions. Whenever a view changes
-//!    (item 1), call [`Directory::settle`](crate::Directory::settle) before delivering the answers from that step of
-//!    the replica. Answer the requests that `settle` returns.
+//!    (item 1), call [`Directory::update_leaderless`](crate::Directory::update_leaderless) before delivering the
+//!    answers from that step of the replica. Answer the requests that it returns.
 //! 5. Pass [`LeadersEffect::Send`] to the sessions. Pass [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the
 //!    replica, if it is still hosted.
 

@@ -323,7 +323,7 @@ fn announce(now: Now, announcement: Announcement, view: &Arc<PartitionView>, hos
     let partition = view.partition;
     match announcement {
         Announcement::Leader => {
-            for waiting in host.context().front.directory.settle(now.instant, &partition) {
+            for waiting in host.context().front.directory.update_leaderless(now.instant, &partition) {
                 reply(waiting, Answer::Elected(ErrorCode::None), host);
             }
             host.send(Message::Sessions(SessionsEvent::Leader(partition)));

@@ -77,7 +77,7 @@ impl World {
 
     /// Wakes the requests that wait for the partition's leader, as a real host does after a possible leader change.
     pub(crate) fn settle(&mut self, partition: TopicPartition) {
-        for to in self.shared.directory.settle(self.now.instant, &partition) {
+        for to in self.shared.directory.update_leaderless(self.now.instant, &partition) {
             self.answer(to, Answer::Elected(ErrorCode::None));
         }
         self.run();

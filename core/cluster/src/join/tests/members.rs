@@ -117,7 +117,7 @@ fn an_applicant_hears_whether_to_try_again() {
 }
 
 #[test]
-fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_discovery_server() {
+fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_asking() {
     let own = knowing(3, Vec::new());
     let third = knowing(3, Vec::new());
     third.contacts().introduce(moved(3, 7).contact);

@@ -114,7 +114,7 @@ impl Peer {
     pub(super) fn lose(&mut self, now: Instant, channel: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
-        if let Some(connection) = link.connection().filter(|_| close) {
+        if close && let Some(connection) = link.connection() {
             out.push(SocketEffect::Close { connection, why }.into());
         }
         link.unwritten = 0;
