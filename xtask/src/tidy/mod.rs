@@ -1,5 +1,6 @@
 //! Style checks for the sources. Each check is one file with its tests; `xtask/waivers.txt` lists the exceptions.
 
+mod actors;
 mod banned;
 mod blob;
 mod changelog;
@@ -11,6 +12,7 @@ mod doc_paths;
 mod head;
 mod lexer;
 mod mutation_table;
+mod packed_tuples;
 mod parameters;
 mod rule_numbers;
 mod source;
@@ -90,9 +92,11 @@ fn violations(project: &Project) -> Vec<Violation> {
     for source in &project.sources {
         found.extend(head::check(source));
         found.extend(parameters::check(source));
+        found.extend(packed_tuples::check(source));
         found.extend(banned::check(source));
         found.extend(unsafe_code::check(source));
     }
+    found.extend(actors::check(project));
     found.extend(dependencies::check(project));
     found.extend(clippy_config::check(project));
     found.extend(cycles::check(project));
