@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, RequestKind, ResponseKind};
-use millrace_types::{ErrorCode, Offset, ScramMechanism};
+use millrace_types::{Doubling, ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
 
 use crate::config::ClientConfig;
@@ -378,7 +378,8 @@ impl Admin {
     /// After `timeout`, the topic does not exist or a partition has no leader.
     pub async fn wait_for_topic(&self, topic: &str, timeout: Duration) -> Result<TopicDescription> {
         let end = tokio::time::Instant::now() + timeout;
-        let mut pause = Duration::from_millis(10);
+        let pauses = Doubling { first: Duration::from_millis(10), longest: Duration::from_millis(500) };
+        let mut pause = pauses.first;
         loop {
             let described = self.describe_topics(&[topic]).await?.into_iter().next().map(|(_, described)| described);
             let missing = match described {
@@ -393,7 +394,7 @@ impl Admin {
                 return Err(ClientError::timeout("waiting for the topic's leaders", missing));
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_millis(500));
+            pause = pauses.after(pause);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_types::{ErrorCode, Random};
+use millrace_types::{Doubling, ErrorCode, Random};
 
 use crate::config::ClientConfig;
 use crate::error::ClientError;
@@ -27,7 +27,7 @@ pub(crate) trait Backoff {
 
 impl Backoff for Random {
     fn backoff(&mut self, first: Duration, longest: Duration, attempt: u32) -> Duration {
-        let doubled = first.saturating_mul(1u32.checked_shl(attempt).unwrap_or(u32::MAX).max(1)).min(longest);
+        let doubled = Doubling { first, longest }.nth(attempt);
         let share = 80 + u32::try_from(self.below(41)).unwrap_or(0);
         doubled.saturating_mul(share) / 100
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_types::Random;
 use uuid::Builder;
 
 /// The longest prefix of a member id that is taken from the client's name. The limit ensures that every id fits into a
@@ -20,14 +21,14 @@ pub(crate) fn drawn_len(name: &str) -> usize {
 ///
 /// The same seed gives the same ids, so the coordinator needs a new seed each time it loads a partition. Otherwise a
 /// new member could get the id of a member from before the restart.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct MemberIds {
-    state: u64,
+    random: Random,
 }
 
 impl MemberIds {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { state: seed }
+        Self { random: Random::new(seed) }
     }
 
     /// Generates a member id that begins with at most [`MAX_NAME_BYTES`] bytes of `name`.
@@ -35,19 +36,10 @@ impl MemberIds {
         let name = &name[..name.floor_char_boundary(MAX_NAME_BYTES)];
         let mut bytes = [0; 16];
         let (high, low) = bytes.split_at_mut(8);
-        high.copy_from_slice(&self.next().to_be_bytes());
-        low.copy_from_slice(&self.next().to_be_bytes());
+        high.copy_from_slice(&self.random.number().to_be_bytes());
+        low.copy_from_slice(&self.random.number().to_be_bytes());
         let uuid = Builder::from_random_bytes(bytes).into_uuid();
         format!("{name}-{uuid}").into()
-    }
-
-    /// SplitMix64 (Steele, Lea, Flood: Fast splittable pseudorandom number generators, 2014).
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_raft::{Configuration, FetchResponse, ReplicaKey};
-use millrace_types::{Instant, Now};
+use millrace_types::{Doubling, Instant, Now};
 
 use crate::lifecycle::Phase;
 use crate::space::DiskSpace;
@@ -19,7 +19,7 @@ const CHECK: Duration = Duration::from_millis(500);
 
 /// The shortest and the longest time after which a waiting copy fetches although it has no room. Only a response tells
 /// it that it has got a vote. The time grows, because the records of each such response are dropped.
-const PROBE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+const PROBE: Doubling = Doubling { first: Duration::from_millis(500), longest: Duration::from_secs(60) };
 
 /// A replica's share of the [`DiskSpace`].
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Reservation {
             self.wait = None;
             return true;
         }
-        let pause = self.wait.map_or(PROBE.0, |wait| (wait.pause * 2).min(PROBE.1));
+        let pause = self.wait.map_or(PROBE.first, |wait| PROBE.after(wait.pause));
         let check_at = now.instant.after(CHECK);
         let probe_at = now.instant.after(pause);
         self.wait = Some(Wait { bytes, check_at, probe_at, pause });

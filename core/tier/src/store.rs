@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::Instant;
+use millrace_types::{Doubling, Instant};
 use thiserror::Error;
 
 /// A request to a store. A path is relative to the store's root, and slashes separate its parts.
@@ -131,9 +131,11 @@ impl fmt::Display for Request {
 pub struct Backoff(Duration);
 
 impl Backoff {
+    const PAUSES: Doubling = Doubling { first: Duration::from_millis(100), longest: Duration::from_secs(10) };
+
     /// Returns the pause after one more failure.
     pub fn pause(&mut self) -> Duration {
-        self.0 = (self.0 * 2).clamp(Duration::from_millis(100), Duration::from_secs(10));
+        self.0 = Self::PAUSES.after(self.0);
         self.0
     }
 }

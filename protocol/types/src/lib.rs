@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+mod doubling;
 mod error_code;
 #[doc(hidden)]
 pub mod field;
@@ -25,6 +26,7 @@ mod tiering;
 mod time;
 mod transaction;
 
+pub use doubling::Doubling;
 pub use error_code::ErrorCode;
 pub use generation::{SKIPPED_EPOCHS, first_epoch, generation_above, generation_of, is_restore_epoch, restore_epoch};
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::Instant;
+use millrace_types::{Doubling, Instant};
 
 use super::allocation::IDLE;
 use crate::disk::DiskError;
 use crate::flusher::StorageJob;
 
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSES: Doubling = Doubling { first: IDLE, longest: Duration::from_secs(600) };
 
 /// The attempts at one kind of work.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ struct Outcome {
 
 impl Retry {
     pub(super) fn new(name: &'static str) -> Self {
-        Self { name, outcome: Arc::default(), due: Instant::NEVER, pause: IDLE }
+        Self { name, outcome: Arc::default(), due: Instant::NEVER, pause: PAUSES.first }
     }
 
     /// Returns a background job that does `work`, unless the log is closed by then. `work` returns whether it is done.
@@ -44,7 +44,7 @@ impl Retry {
         work: impl FnOnce() -> Result<bool, DiskError> + Send + 'static,
     ) -> StorageJob {
         let is_repeated = self.outcome.is_undone.swap(true, Relaxed);
-        self.pause = if is_repeated { (self.pause * 2).min(PAUSE_MAX) } else { IDLE };
+        self.pause = if is_repeated { PAUSES.after(self.pause) } else { PAUSES.first };
         self.due = now.after(self.pause);
         let name = self.name;
         let outcome = Arc::downgrade(&self.outcome);

@@ -22,17 +22,14 @@ use std::time::Duration;
 
 use millrace_metadata::PeerAddress;
 use millrace_metadata::membership::Feature;
-use millrace_types::{BrokerId, Instant};
+use millrace_types::{BrokerId, Doubling, Instant};
 
 use super::member::Member;
 use super::message::{Answer, Answers, BoundAnswer, DiscoveryRequest, JoinDecision};
 use crate::directory::{Contact, Directory};
 
-/// The pause after the first round of discovery requests. It doubles up to [`LONGEST_PAUSE`] while the same members are
-/// missing.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The pauses between the rounds of discovery requests, while the same members are missing.
+const PAUSES: Doubling = Doubling { first: Duration::from_millis(100), longest: Duration::from_secs(2) };
 
 /// How long a refusal must last before it is reported. A member refuses a broker that has just moved until it notices
 /// that the old process is gone.
@@ -80,7 +77,7 @@ impl AddressFinder {
             me,
             seeds,
             missing: BTreeSet::new(),
-            pause: FIRST_PAUSE,
+            pause: PAUSES.first,
             next_round: Instant::ZERO,
             rounds: 0,
             pending: BTreeSet::new(),
@@ -109,7 +106,7 @@ impl AddressFinder {
             others.partition(|other| directory.is_reachable(other.broker));
         let brokers: BTreeSet<BrokerId> = missing.iter().map(|other| other.broker).collect();
         if !brokers.is_subset(&self.missing) {
-            self.pause = FIRST_PAUSE;
+            self.pause = PAUSES.first;
             self.next_round = now;
         }
         self.missing = brokers;
@@ -117,7 +114,7 @@ impl AddressFinder {
             return Vec::new();
         }
         self.next_round = now.after(self.pause);
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.pause = PAUSES.after(self.pause);
         self.rounds += 1;
         // A reachable member may know the new address of a missing one. Ask only one reachable member per round, to
         // limit the number of discovery requests.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Now, Offset, Timestamp};
+use millrace_types::{Doubling, Instant, Now, Offset, Timestamp};
 
 use super::delayed::DelayedRecords;
 use super::delivery::{Delivery, Offsets, RecordRun, RecordState};
@@ -119,7 +119,8 @@ pub(super) struct Queue {
 impl Rules {
     fn pause(&self, count: i16) -> Duration {
         let ShareSettings { backoff, max_backoff, .. } = self.settings;
-        backoff.saturating_mul(1 << (count - 1).clamp(0, 31)).min(max_backoff.max(backoff))
+        let pauses = Doubling { first: backoff, longest: max_backoff.max(backoff) };
+        pauses.nth(u32::from((count - 1).clamp(0, 31).unsigned_abs()))
     }
 
     /// The pause after the delivery number `count` has failed (queues Q3).

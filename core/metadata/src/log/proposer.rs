@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, Doubling};
 
 use crate::ballot::{Ballot, Value};
 use crate::identity::Proposer;
@@ -105,7 +105,7 @@ impl Log {
             return;
         }
         let times = self.round.resend.map_or(0, |(_, times)| times + 1);
-        let delay = self.settings.resend.saturating_mul(1 << times.min(8)).min(self.settings.backoff_max);
+        let delay = Doubling { first: self.settings.resend, longest: self.settings.backoff_max }.nth(times.min(8));
         self.round.resend = Some((self.now.after(delay), times));
         for voter in self.voters() {
             self.ask(voter);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use millrace_pools::{Account, Charge, Kind, Owner, Pool};
 use millrace_replica::ConnectionId;
-use millrace_types::Instant;
+use millrace_types::{Instant, Random};
 use parking_lot::Mutex;
 
 use super::{FetchSession, NO_SESSION};
@@ -59,7 +59,7 @@ struct Cache {
     entries: BTreeMap<i32, Entry>,
     partitions: usize,
     /// State of the id generator.
-    seed: u64,
+    random: Random,
 }
 
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl FetchSessions {
         Self {
             slots: Pool::new(Kind::FetchSessions, slots),
             memory: Pool::new(Kind::FetchSessions, MAX_BYTES),
-            cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }),
+            cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, random: Random::new(seed) }),
         }
     }
 
@@ -215,21 +215,12 @@ impl Cache {
     /// Returns a positive id that no session has. `entries` is far smaller than the id space, so the loop ends soon.
     fn draw_id(&mut self) -> i32 {
         loop {
-            let id = i32::try_from(split_mix(&mut self.seed) >> 33).unwrap_or(NO_SESSION);
+            let id = i32::try_from(self.random.number() >> 33).unwrap_or(NO_SESSION);
             if id != NO_SESSION && !self.entries.contains_key(&id) {
                 return id;
             }
         }
     }
-}
-
-/// The generator SplitMix64 (Steele, Lea, Flood 2014): one addition and three mixes per number.
-fn split_mix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

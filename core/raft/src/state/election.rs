@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, LeaderEpoch};
+use millrace_types::{Doubling, Instant, LeaderEpoch};
 
 use crate::identity::ReplicaKey;
 
@@ -75,7 +75,8 @@ impl ElectionState {
     /// and becomes a candidate (rule R13). Second, on a slow disk, persisting a vote may take longer than `base` (rule
     /// R16).
     pub(crate) fn timeout(&self, base: Duration) -> Duration {
-        base.saturating_mul(1 << self.lost_elections().min(LOST_ELECTIONS_MAX)).min(base.max(TIMEOUT_MAX))
+        let timeouts = Doubling { first: base, longest: base.max(TIMEOUT_MAX) };
+        timeouts.nth(self.lost_elections().min(LOST_ELECTIONS_MAX))
     }
 
     #[mutation(NoTimeout => 0)]

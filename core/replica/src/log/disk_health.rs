@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_storage::AppendError;
-use millrace_types::{Instant, Now};
+use millrace_types::{Doubling, Instant, Now};
 
 use super::LogWriter;
 
@@ -27,10 +27,8 @@ const RESUME_TIME: Duration = Duration::from_millis(500);
 ///
 /// The disk counts as having space again when the last failure is this long ago and an append has succeeded since.
 const DISK_FULL_THRESHOLD: Duration = Duration::from_secs(2);
-/// The initial backoff before a follower refetches after a failed append. It doubles with each consecutive failure.
-const REFETCH_BACKOFF: Duration = Duration::from_millis(200);
-/// The maximum backoff before a follower refetches after a failed append.
-const REFETCH_MAX: Duration = Duration::from_secs(5);
+/// The pauses before a follower fetches again after failed appends.
+const REFETCH: Doubling = Doubling { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
 
 /// The state of the replica's disk.
 #[derive(Debug, Default)]
@@ -106,9 +104,9 @@ impl DiskHealth {
     }
 
     /// Returns the backoff before a follower refetches after a failed append. It grows with each call.
-    #[mutation(NoPause => REFETCH_BACKOFF)]
+    #[mutation(NoPause => REFETCH.first)]
     pub(super) fn pause(&mut self) -> Duration {
-        self.pause = (self.pause * 2).clamp(REFETCH_BACKOFF, REFETCH_MAX);
+        self.pause = REFETCH.after(self.pause);
         self.pause
     }
 
