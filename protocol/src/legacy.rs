@@ -129,7 +129,7 @@ fn convert(entry: &[u8]) -> Option<Vec<u8>> {
         let fields = RecordFields { key, value, headers: std::iter::empty() };
         fields.put(&mut records, timestamp.wrapping_sub(first.timestamp), delta);
         header.last_offset_delta = delta;
-        header.records = header.records + 1;
+        header.records += 1;
         header.max_timestamp = header.max_timestamp.max(timestamp);
     }
     // The inner offsets are absolute in format 0 and relative in format 1. In both, the outer one is that of the last.

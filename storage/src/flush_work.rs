@@ -49,7 +49,7 @@ impl FlushWork {
                 self.files.push(file);
             }
         }
-        self.bytes = self.bytes + later.bytes;
+        self.bytes += later.bytes;
         self.upto = later.upto;
         self.epoch = later.epoch;
     }

@@ -58,7 +58,7 @@ impl Joined {
             None => blocks.push(Block { position: own.bytes, len, ..*block }),
         }
         own.end = end;
-        own.bytes = own.bytes + len;
+        own.bytes += len;
         own.stored_at = source.stored_at;
         own.max_timestamp = own.max_timestamp.max(block.max_timestamp);
         self.batches.extend_from_slice(&bytes[..last.end()]);

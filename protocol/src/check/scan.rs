@@ -36,7 +36,7 @@ pub(super) fn scan(
     let mut note = |timestamp_delta: i64, offset_delta: i64| {
         let timestamp = header.base_timestamp.checked_add(timestamp_delta)?;
         let is_valid = offset_delta == count && (is_stamped || limits.check_timestamp(timestamp, now).is_ok());
-        count = count + 1;
+        count += 1;
         max_timestamp = max_timestamp.max(timestamp);
         is_valid.then_some(())
     };

@@ -75,8 +75,8 @@ impl Costs {
         let window = &mut self.window;
         for size in sizes {
             // A large flush of another log must not end a window that has hardly any groups.
-            window.bytes = window.bytes + size.min(LIMITS[2]);
-            window.flushes = window.flushes + 1;
+            window.bytes += size.min(LIMITS[2]);
+            window.flushes += 1;
             window.within.iter_mut().zip(LIMITS).for_each(|(count, limit)| *count += usize::from(size <= limit));
         }
         window.groups += 1.0;

@@ -169,7 +169,7 @@ impl Inner {
                 return Err(format!("the batch at offset {offset} has no records: they were deleted there"));
             }
             drop(rest.split_to(header.size()));
-            position = position + header.size() as u64;
+            position += header.size() as u64;
             offset = header.last_offset() + 1;
         }
         let room = self.end().checked_sub(position);

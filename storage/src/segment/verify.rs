@@ -49,7 +49,7 @@ pub(crate) fn verified_prefix(bytes: &[u8], mut due: Offset, epochs: &RwLock<Epo
             (led, led_upto) = epochs.read().epoch_and_end_at(due);
         }
         let Ok(header) = verify_batch(&bytes[len..], due, Offset::MAX, led) else { break };
-        len = len + header.size();
+        len += header.size();
         due = header.last_offset() + 1;
     }
     (len, due)

@@ -94,8 +94,8 @@ impl<'a> Entry<'a> {
                 }
                 // The records of a batch are not searched, since a user may have written an entry into them.
                 rest = later;
-                position = position + batch.len() as u64;
-                at = at + batch.len();
+                position += batch.len() as u64;
+                at += batch.len();
             }
         }
         found

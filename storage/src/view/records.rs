@@ -137,7 +137,7 @@ impl LogView {
                 next = one.header.base_offset;
                 break;
             }
-            size = size + one.header.size();
+            size += one.header.size();
             end = one.end();
         }
         if size == 0 {

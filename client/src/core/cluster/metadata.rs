@@ -268,7 +268,7 @@ impl Metadata {
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;
-        self.version = self.version + 1;
+        self.version += 1;
         self.applied_at = now;
         self.next_try = now.after(pause);
         self.expires = now.after(max_age);

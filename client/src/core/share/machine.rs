@@ -200,7 +200,7 @@ impl ShareCore {
     /// Notes a poll without records, and returns the next error.
     pub(super) fn go_hungry(&mut self) -> Result<()> {
         self.is_hungry = !self.is_stopping;
-        self.empty_polls = self.empty_polls + 1;
+        self.empty_polls += 1;
         self.errors.pop_front().map_or(Ok(()), Err)
     }
 

@@ -232,7 +232,7 @@ impl Monitor {
             self.next_sample = now.after(INTERVAL);
             self.sample(now);
         }
-        self.ticks = self.ticks + 1;
+        self.ticks += 1;
         self.next_tick = self.next_sample;
         if peers.is_empty() {
             self.next_tick = Instant::NEVER;

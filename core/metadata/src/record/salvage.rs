@@ -128,7 +128,7 @@ pub fn apply_remains<'a>(image: &mut Image, records: impl IntoIterator<Item = &'
             // Folders in the store and the state of share groups name epochs, so none may be used again.
             after.epoch = body.epoch;
             *image = after;
-            applied = applied + 1;
+            applied += 1;
         }
     }
     applied

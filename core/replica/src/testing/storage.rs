@@ -217,7 +217,7 @@ impl Storage {
             }
             ReplicaEffect::Reopened { .. } => {
                 self.failure = None;
-                self.reopenings = self.reopenings + 1;
+                self.reopenings += 1;
                 return None;
             }
             effect => return Some(effect),

@@ -59,7 +59,7 @@ impl Cache {
             let Some(next) = next.filter(fits) else { return };
             from = next.id.end;
             left = left.saturating_sub(next.batch_bytes());
-            spare = spare - next.size();
+            spare -= next.size();
             pending += next.batch_bytes();
             if self.request(now, log.consumer, next).has_failed {
                 return;

@@ -43,7 +43,7 @@ impl Fragments {
     pub(super) fn push(&mut self, message: Bytes) -> bool {
         let has_capacity = fits(message.len(), self.sending.len(), self.sending_bytes);
         if has_capacity {
-            self.last_number = self.last_number + 1;
+            self.last_number += 1;
             self.is_used = true;
             self.sending_bytes += message.len();
             self.sending.push_back((self.last_number, message.len(), message));

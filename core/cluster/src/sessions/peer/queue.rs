@@ -91,8 +91,8 @@ impl Queue {
                 break;
             }
             let Some(message) = self.messages.pop_front() else { break };
-            count = count + 1;
-            bytes = bytes + length;
+            count += 1;
+            bytes += length;
             batch.push(message);
         }
         self.bytes -= bytes;
