@@ -26,6 +26,12 @@ pub(crate) struct MemberIds {
     random: Random,
 }
 
+impl Default for MemberIds {
+    fn default() -> Self {
+        Self::new(0)
+    }
+}
+
 impl MemberIds {
     pub(crate) fn new(seed: u64) -> Self {
         Self { random: Random::new(seed) }
