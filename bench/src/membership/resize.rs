@@ -128,8 +128,8 @@ impl<'a> Run<'a> {
         let mut failed = 0;
         for producer in std::mem::take(&mut self.producers) {
             let totals = producer.finish()?;
-            sent = sent + totals.sent;
-            failed = failed + totals.failed;
+            sent += totals.sent;
+            failed += totals.failed;
         }
         self.read_on()?;
         if failed > 0 || self.read != sent {

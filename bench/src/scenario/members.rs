@@ -49,7 +49,7 @@ impl Owners {
                 owned.remove(&partition);
             }
         }
-        self.changes = self.changes + 1;
+        self.changes += 1;
         self.changed_at = now_ns();
     }
 }

@@ -86,8 +86,8 @@ impl UnreadDelays {
             if let Some(start) = it.inherited.take() {
                 // Any unread record may be delayed.
                 let unread = (it.from - backlog.next.max(start)).max(0);
-                it.jobs = it.jobs + unread;
-                it.from = it.from - unread;
+                it.jobs += unread;
+                it.from -= unread;
             }
             it.from = it.from.max(backlog.next).min(log_end);
             it.room = backlog.delay_room;

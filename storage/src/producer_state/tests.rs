@@ -160,8 +160,8 @@ proptest! {
         let mut batches = Vec::new();
         for len in lens {
             batches.push(batch(0, sequence, len, offset));
-            offset = offset + i64::from(len);
-            sequence = sequence + len;
+            offset += i64::from(len);
+            sequence += len;
         }
         let split = split.min(batches.len());
         let front = state(&batches[..split]);

@@ -325,7 +325,7 @@ fn starts_with_power_losses() -> Option<u64> {
                 return None;
             }
             used = incarnation;
-            starts = starts + 1;
+            starts += 1;
         }
         disk = disk.crash(CrashKind::Power);
     }

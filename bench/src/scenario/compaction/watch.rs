@@ -67,7 +67,7 @@ pub(super) fn watch(
             Some(brokers) => {
                 let ids = brokers.ids();
                 brokers.crash(ids.get(random.below(ids.len())).copied().unwrap_or(1), Duration::ZERO)?;
-                course.kills = course.kills + 1;
+                course.kills += 1;
                 course.ended = now_ns();
                 next_kill = since(begun) + random.delay_below(2 * options.kill_every);
             }

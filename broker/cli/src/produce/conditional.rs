@@ -92,7 +92,7 @@ async fn read(args: &ProduceArgs) -> Result<Vec<ProducerRecord>, CliError> {
         let block = block.map_err(|error| CliError::new(format!("standard input: {error}")))?;
         let block = if lines == 0 { plain(block)? } else { block };
         for line in block.split_inclusive(|byte| *byte == b'\n') {
-            lines = lines + 1;
+            lines += 1;
             bytes = bytes + line.len() + RECORD_BYTES;
             let failed = |cause| CliError::new(format!("line {lines}: {cause}\n  No record was sent."));
             if bytes > KeyedBatch::MAX_DECOMPRESSED {

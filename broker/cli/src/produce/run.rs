@@ -214,8 +214,8 @@ impl Run {
             self.unacknowledged_bytes -= sent.bytes;
             match result {
                 Ok(written) => {
-                    records = records + 1;
-                    bytes = bytes + sent.bytes as u64;
+                    records += 1;
+                    bytes += sent.bytes as u64;
                     self.print(&written);
                 }
                 Err(error) => self.fail(sent.line, error.into()),

@@ -140,7 +140,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let mut broken = BTreeMap::new();
     for ((partition_path, _), audit) in partitions.iter().zip(audits) {
         broken.extend(audit.broken.into_iter().map(|(name, error)| ((partition_path.clone(), name), error)));
-        report.objects = report.objects + audit.objects;
+        report.objects += audit.objects;
         report.bytes = report.bytes.saturating_add(audit.bytes);
         audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
     }

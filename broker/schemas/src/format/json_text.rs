@@ -30,7 +30,7 @@ pub fn without_comments(text: &str) -> String {
         // Lines keep their numbers.
         clean.extend(part.chars().filter(|letter| comment.is_none() || *letter == '\n'));
         rest = after;
-        in_string = in_string ^ (first == '"');
+        in_string ^= first == '"';
     }
     clean
 }

@@ -91,7 +91,7 @@ fn multiply_add(number: &mut Vec<u64>, base: u64, factor: u64, mut carry: u64) {
     for digit in number.iter_mut() {
         carry += *digit * factor;
         *digit = carry % base;
-        carry = carry / base;
+        carry /= base;
     }
     while carry > 0 {
         number.push(carry % base);

@@ -196,7 +196,7 @@ impl Catalog {
             let states_guid = stated.get().is_some();
             let arrival = self.next_arrival;
             let (identity, described) = Default::default();
-            self.bytes = self.bytes + definition.size();
+            self.bytes += definition.size();
             self.next_arrival = arrival + 1;
             let stored = Arc::new(StoredSchema { key, definition, arrival, guid, states_guid, identity, described });
             self.guids.insert((guid, arrival));
@@ -236,8 +236,8 @@ impl Catalog {
     fn retire(&mut self, key: &SchemaKey, digest: u64) {
         if self.retired.insert(key.clone(), digest).is_none() {
             let size = RETIRED_BYTES + key.context.len();
-            self.bytes = self.bytes + size;
-            self.retired_bytes = self.retired_bytes + size;
+            self.bytes += size;
+            self.retired_bytes += size;
         }
     }
 
@@ -269,8 +269,8 @@ impl Catalog {
         self.blocked.resize(BLOCKED_WORDS, 0);
         self.blocked[word] |= bit;
         if self.retired.remove(key).is_some() {
-            self.bytes = self.bytes - size;
-            self.retired_bytes = self.retired_bytes - size;
+            self.bytes -= size;
+            self.retired_bytes -= size;
         }
     }
 

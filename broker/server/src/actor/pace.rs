@@ -311,7 +311,7 @@ mod tests {
             while now.as_micros() < 1_000_000 {
                 pace.offer_processor(now, || {
                     now = now.after(absence);
-                    offers = offers + 1;
+                    offers += 1;
                     now
                 });
                 now = now.after(MIN_SLICE);

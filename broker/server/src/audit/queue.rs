@@ -117,7 +117,7 @@ impl Queue {
             }
         }
         if let Some((repeats, last)) = lane.seen.get_mut(&event) {
-            *repeats = *repeats + 1;
+            *repeats += 1;
             *last = now.wall;
             return true;
         }

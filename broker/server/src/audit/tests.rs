@@ -112,8 +112,8 @@ fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
         }
         if below(100) == 0 || step == 0 {
             let batch = queue.take(at(now), step == 0);
-            dropped = dropped - batch.dropped;
-            lines = lines + batch.entries.len();
+            dropped -= batch.dropped;
+            lines += batch.entries.len();
             for Entry { event, count, .. } in batch.entries {
                 assert!(count == 1 || !matches!(event.decision, Decision::Changed { .. }));
                 *unwritten.get_mut(&event).unwrap() -= count;

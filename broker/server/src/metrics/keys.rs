@@ -20,7 +20,7 @@ pub fn sample(front: &FrontState) {
         let Some(limit @ 1..) = topic.settings.conditional_bytes else { continue };
         let hosted = |number| front.directory.partition(&TopicPartition::new(topic.id, number));
         for used in (0..topic.partition_count()).filter_map(hosted).map(|view| view.key_bytes() as f64) {
-            bytes = bytes + used;
+            bytes += used;
             fullest = fullest.max(used / limit as f64);
         }
     }

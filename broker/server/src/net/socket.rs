@@ -326,8 +326,8 @@ impl Socket {
             }
             let length = chunk.len().min(room);
             *slice = IoSlice::new(&chunk[..length]);
-            count = count + 1;
-            room = room - length;
+            count += 1;
+            room -= length;
         }
         self.stream.try_write_vectored(&slices[..count])
     }

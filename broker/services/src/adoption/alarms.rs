@@ -61,7 +61,7 @@ impl Alarms {
             }
             let is_stuck = progress.copied_per_second == 0 && progress.lag_seconds >= MIN_ERROR_AGE.as_secs();
             all.is_link_failing |= report.error.is_some() && is_stuck;
-            all.mirrors = all.mirrors + 1;
+            all.mirrors += 1;
             all.lag = all.lag.saturating_add(progress.lag);
             all.lag_seconds = all.lag_seconds.max(if adopted.is_copied { progress.lag_seconds } else { 0 });
         }

@@ -77,7 +77,7 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicStats> {
     for (id, topics) in groups.collect::<BTreeMap<_, _>>() {
         for (topic, lag) in topics.iter().filter(|_| caller.may(Operation::Describe, ResourceType::Group, id)) {
             let (_, stats) = by_id.entry(*topic).or_default();
-            stats.groups = stats.groups + 1;
+            stats.groups += 1;
             stats.lag = stats.lag.max(lag.records);
             stats.lacks_lag |= lag.all_records().is_none();
         }

@@ -124,8 +124,8 @@ impl Sampler {
             if view.leader_epoch().is_some() {
                 let (partitions, bytes, remote) = led.entry(view.partition.topic).or_insert((0, 0, Some(0)));
                 *remote = remote.and_then(|sum| sum.checked_add(view.tier_status()?.remote_bytes?));
-                *partitions = *partitions + 1;
-                *bytes = *bytes + view.log.size_bytes();
+                *partitions += 1;
+                *bytes += view.log.size_bytes();
             }
         }
         let mut rows = Vec::new();

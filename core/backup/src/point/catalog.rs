@@ -316,7 +316,7 @@ impl Catalog {
             let size = bytes.len() as u64;
             host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
             *summary = Summary::of(path, size, point);
-            count = count + 1;
+            count += 1;
         }
         self.hastened = image.tiering().purges.keys().cloned().collect();
         self.release_purges(host).await.map(|()| count)

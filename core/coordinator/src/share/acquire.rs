@@ -170,7 +170,7 @@ impl Delivery {
                 let places = if is_alone { demand.wanted } else { weight(run.count, limit) };
                 let size = (demand.wanted / places).max(1).min(run.len());
                 taken.push(run.part(run.first, run.first + size - 1));
-                demand.wanted = demand.wanted - size * places;
+                demand.wanted -= size * places;
                 has_suspects = Some(suspect);
             }
         }
@@ -218,8 +218,8 @@ impl Delivery {
                 taken.push(run.clone());
                 self.pass(run.last + 1);
                 self.runs.push(run);
-                room = room - fresh;
-                demand.wanted = demand.wanted - fresh;
+                room -= fresh;
+                demand.wanted -= fresh;
             }
             if fresh < size || last >= end {
                 reached = first;

@@ -128,7 +128,7 @@ impl ShareGroup {
                 for run in delivery.overlapping(&one.offsets) {
                     let Some(lock) = run.lock.as_ref().filter(|lock| &*lock.owner == member) else { continue };
                     let jobs = run.part(*one.offsets.start(), *one.offsets.end()).len();
-                    pace.done = pace.done + jobs;
+                    pace.done += jobs;
                     pace.caution = (pace.caution - jobs).max(0);
                     pace.active_at = Some(now);
                     oldest = oldest.into_iter().chain(lock.custody.done.map(|done| (lock.custody.since, done))).min();

@@ -414,8 +414,8 @@ impl Delivery {
             if size > 0 && planned.jobs.is_empty() && self.queue.keys.is_none() {
                 self.push(RecordRun::fresh(first, first + size - 1, None));
                 self.pass(first + size);
-                room = room - size;
-                free = free + size;
+                room -= size;
+                free += size;
             }
             for offset in self.next.max(*batch.start())..=*batch.end() {
                 self.pass(offset);
@@ -438,8 +438,8 @@ impl Delivery {
                     }
                 } else if room > 0 {
                     let run = self.enter(job);
-                    room = room - 1;
-                    free = free + i64::from(run.is_free());
+                    room -= 1;
+                    free += i64::from(run.is_free());
                     self.push(run);
                 } else {
                     return;

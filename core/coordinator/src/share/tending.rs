@@ -32,8 +32,8 @@ impl ShareGroup {
         for (id, member) in &self.members {
             for name in &member.value.topics {
                 let (all, idle) = by_topic.entry(name).or_default();
-                *all = *all + 1;
-                *idle = *idle + i64::from(!busy.contains(&**id));
+                *all += 1;
+                *idle += i64::from(!busy.contains(&**id));
             }
         }
         let count = |(at, delivery): (&TopicPartition, &Delivery)| {
@@ -84,8 +84,8 @@ impl ShareGroup {
             // Due retries stay parked until their portion has its turn.
             let parked = delivery.queue.parked.within(0..=Offset::MAX);
             let due = parked.filter(|job| job.awaits == Awaits::Retry && job.due <= now).count() as i64;
-            counts.free = counts.free + due;
-            counts.retrying = counts.retrying - due;
+            counts.free += due;
+            counts.retrying -= due;
         }
         work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
     }

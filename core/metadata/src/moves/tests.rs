@@ -122,8 +122,8 @@ impl Model {
         let mut ideal = BTreeMap::new();
         for rack in racks {
             let each = (bytes / brokers as f64).min(copy / rack.len() as f64);
-            bytes = bytes - each * rack.len() as f64;
-            brokers = brokers - rack.len();
+            bytes -= each * rack.len() as f64;
+            brokers -= rack.len();
             ideal.extend(rack.into_iter().map(|id| (id, each)));
         }
         ideal

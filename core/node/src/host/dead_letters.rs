@@ -159,7 +159,7 @@ impl Read {
         match tiers.read(job.offset, end, 1, true, false) {
             Ok((slice, _)) if slice.cold.is_some() => self.cold.extend(slice.cold),
             Ok((slice, _)) if slice.next > job.offset => {
-                self.bytes = self.bytes + slice.bytes.len();
+                self.bytes += slice.bytes.len();
                 self.end = slice.next;
                 self.batches.extend(Some(slice.bytes).filter(|batch| !batch.is_empty()));
                 return true;

@@ -96,7 +96,7 @@ impl Meter {
     fn add(&mut self, window: Window, now: Instant, amount: f64) {
         match self.samples.back_mut() {
             Some(sample) if now.since(sample.start) < window.sample => {
-                sample.sum = sample.sum + amount;
+                sample.sum += amount;
                 sample.last = sample.last.max(now);
             }
             _ => {

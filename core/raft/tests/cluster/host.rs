@@ -265,7 +265,7 @@ impl World {
         let host = &mut self.hosts[at];
         // Cancel the flush in progress, since its offset must not be reported after the truncation.
         host.flush = None;
-        host.truncations = host.truncations + 1;
+        host.truncations += 1;
         host.disk.flushed = host.disk.flushed.min(to);
         let incarnation = host.incarnation;
         let truncations = host.truncations;

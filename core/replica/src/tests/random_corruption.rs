@@ -216,8 +216,8 @@ fn run_all(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let run = std::panic::catch_unwind(|| History::new(seed).run());
         let (one, other) = run.unwrap_or_else(|_| panic!("seed {seed}"));
-        hurt = hurt + one;
-        repaired = repaired + other;
+        hurt += one;
+        repaired += other;
     }
     assert!(hurt > 20 && repaired > 10, "{hurt} segments were hurt, {repaired} ranges repaired");
 }

@@ -155,7 +155,7 @@ fn a_power_loss_at_any_step_leads_to_the_same_log_without_open_transactions() {
             disk.set_power_off_after(Some(changes));
             let records = grow(&disk, 0, all, &store).unwrap_or_else(|_| {
                 disk = disk.crash(CrashKind::Power);
-                failures = failures + 1;
+                failures += 1;
                 grow(&disk, 0, all, &store).unwrap()
             });
             let log = open(&disk.crash(CrashKind::Power), config(all), &records);

@@ -125,7 +125,7 @@ fn a_tombstone_goes_in_a_later_pass_after_its_delay_and_below_the_removal_limit(
     assert!(rig.log.roll_for_compaction(rig.now()), "the compacted segment has become the active one");
     rig.wall += DELAY - 1;
     assert!(!rig.is_due());
-    rig.wall = rig.wall + 1;
+    rig.wall += 1;
     rig.removal_limit = 1;
     rig.pass();
     assert_eq!((rig.shape().as_str(), rig.is_due()), ("-|a b=1|c=1", false));

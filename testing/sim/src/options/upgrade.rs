@@ -139,7 +139,7 @@ impl Options {
         cluster.sessions.session_timeout = cluster.sessions.session_timeout.max(Duration::from_millis(600));
         cluster.sessions.keepalive = cluster.sessions.session_timeout / 3;
         cluster.moves_ms = if cluster.moves_ms > 0 { 2_000 } else { 0 };
-        self.safety_ms = self.safety_ms / 2;
+        self.safety_ms /= 2;
         self.check_interval_ms = 500;
         if let Some(own) = &mut self.exactly_once {
             own.copiers = 1;

@@ -169,8 +169,8 @@ impl World {
         };
         let Report { counts, time, trace, .. } = &self.restore.earlier;
         report.counts += *counts;
-        report.time = report.time + time;
-        report.trace = report.trace ^ trace;
+        report.time += time;
+        report.trace ^= trace;
         report
     }
 }

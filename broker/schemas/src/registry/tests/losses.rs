@@ -73,7 +73,7 @@ fn no_id_is_chosen_again_after_any_loss() {
                 // The topic is deleted, and perhaps filled from a copy.
                 3 => {
                     cluster.ranges.lose_all();
-                    let moved = copy.iter().filter(|_| kept % 2 == 0).cloned();
+                    let moved = copy.iter().filter(|_| kept.is_multiple_of(2)).cloned();
                     cluster.log = moved.map(|(_, record)| (cluster.epoch, record)).collect();
                 }
                 // A restore or a forced recovery.

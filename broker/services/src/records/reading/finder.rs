@@ -311,7 +311,7 @@ impl Finder {
             if *is_hit || self.admits_decoded(record) {
                 self.offer(partition, header, record);
             }
-            decided = decided + 1;
+            decided += 1;
             self.has_moved = true;
         }
         if *is_cut || decided < candidates.len() {
@@ -335,8 +335,8 @@ impl Finder {
     fn admits_decoded(&mut self, record: &RawRecord<'_>) -> bool {
         let texts = self.decoding.decode(record);
         let bytes: u64 = texts.iter().flatten().map(|text| text.len() as u64).sum();
-        self.bytes = self.bytes + bytes;
-        self.spent = self.spent + bytes;
+        self.bytes += bytes;
+        self.spent += bytes;
         self.pause();
         let decoded = texts.each_ref().map(|text| text.as_deref().map(str::as_bytes));
         self.goal.filter.admits_decoded([record.key, record.value], decoded, || headers(record))
@@ -377,7 +377,7 @@ impl Finder {
     fn drop_last(&mut self) {
         if let Some((rank, hit)) = self.hits.pop_last() {
             self.bar = Some(rank);
-            self.hit_bytes = self.hit_bytes - hit.bytes;
+            self.hit_bytes -= hit.bytes;
             self.close_at(hit.record.partition, hit.record.offset);
         }
     }

@@ -90,7 +90,7 @@ impl PartitionCursor {
             if header.base_offset >= end {
                 break;
             }
-            used = used + batch.len();
+            used += batch.len();
             largest = largest.max(batch.len());
         }
         let reached = last.last_offset().saturating_add(1).clamp(from, end);

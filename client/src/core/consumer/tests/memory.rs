@@ -54,7 +54,7 @@ impl Backlog {
                 self.batch[..8].copy_from_slice(&(offset - offset % 10).to_be_bytes());
                 response = fetched(1, number, ErrorCode::None, self.batch.clone());
                 self.last_served = number;
-                self.served = self.served + 1;
+                self.served += 1;
             }
             self.net.answer(&mut self.core, &sent, response);
         }

@@ -34,7 +34,7 @@ impl Brokers {
         self.log.truncate(self.committed + random.below(uncommitted + 1));
         self.committed = self.log.len();
         self.leader = 1 + self.leader % 3;
-        self.epoch = self.epoch + 1;
+        self.epoch += 1;
         net.topics = vec![("t", vec![(self.leader, self.epoch)])];
     }
 }

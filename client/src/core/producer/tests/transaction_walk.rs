@@ -23,7 +23,7 @@ impl Model {
             RequestKind::InitProducerId(request) => {
                 assert!(!self.is_open, "a new epoch is requested only after the abort");
                 if request.producer_epoch == self.epoch {
-                    self.epoch = self.epoch + 1;
+                    self.epoch += 1;
                     self.next_sequence = 0;
                     self.outcome = None;
                 }
@@ -65,7 +65,7 @@ impl Model {
             self.is_open = false;
             self.outcome = Some(request.committed);
             if is_v2 {
-                self.epoch = self.epoch + 1;
+                self.epoch += 1;
                 self.next_sequence = 0;
             }
         }

@@ -163,7 +163,7 @@ fn a_key_waits_for_a_worker_that_is_out_of_reach() {
         |stage| {
             stage.epochs.push((2, 2));
             stage.origin.process = 2;
-            stage.origin.response = stage.origin.response - 1;
+            stage.origin.response -= 1;
             stage.call("a", 0, false, plain());
         },
         |stage| {

@@ -197,7 +197,7 @@ impl Stage {
             nonces: self.nonces.clone(),
             ..one
         }];
-        self.origin.response = self.origin.response + 1;
+        self.origin.response += 1;
         self.origin.is_repeat = false;
         self.exchange(&ShareCall::Exchange { member: member.into(), origin, max_records, is_exact, closes, partitions })
             .remove(0)

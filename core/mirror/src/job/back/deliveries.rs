@@ -118,7 +118,7 @@ async fn translation(
     let visited = Reader::new(ours, partition, cut..note.upto, End::Stable).visit(|offset, _| {
         steps.extend((offset != expected).then_some((offset, next)));
         expected = offset + 1;
-        next = next + 1;
+        next += 1;
     });
     visited.await?;
     let inserted = note.source_end - next;

@@ -225,8 +225,8 @@ impl Offers {
                 }
                 let first = offer.to.max(*span.start());
                 offer.to = span.end().saturating_add(1);
-                self.records = self.records - (offer.to - first);
-                self.batches = self.batches - 1;
+                self.records -= offer.to - first;
+                self.batches -= 1;
                 offer.batches.push(first..=*span.end());
             }
             offer.to = header.last_offset().saturating_add(1);

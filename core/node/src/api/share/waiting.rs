@@ -166,7 +166,7 @@ impl PendingShareRequest {
         if let Some(offers) = offers {
             if !offers.cold.is_empty() && self.warm_rounds < MAX_WARM_ROUNDS {
                 self.stage = Stage::Warming(offers.cold.len());
-                self.warm_rounds = self.warm_rounds + 1;
+                self.warm_rounds += 1;
                 offers.cold.into_iter().for_each(|job| _ = cx.warm(job));
                 return Ok(Resume::Wait);
             }

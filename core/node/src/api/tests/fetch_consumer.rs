@@ -63,7 +63,7 @@ impl Consumer {
         assert_eq!(response.error_code, ErrorCode::None.code());
         assert!(response.session_id > 0);
         self.session = response.session_id;
-        self.epoch = self.epoch + 1;
+        self.epoch += 1;
         Some(self.take(&response))
     }
 

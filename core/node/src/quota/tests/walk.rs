@@ -48,8 +48,8 @@ fn walk(seed: u64) {
         throttle.wake(quotas, now);
         if !throttle.is_muted() {
             let bytes = serve(throttle, quotas, now, key, 1 + rng.below(largest) as usize) as u64;
-            total = total + bytes;
-            *served = *served + bytes;
+            total += bytes;
+            *served += bytes;
         }
         *next = if throttle.is_muted() { throttle.deadline() } else { now.after(Duration::from_millis(rng.below(20))) };
         // Besides the quota, there is the first burst, and one request of each connection that it has yet to wait for.

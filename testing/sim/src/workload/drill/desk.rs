@@ -90,7 +90,7 @@ impl Desk {
         let pause_ms = self.state.borrow().pause_ms;
         self.sleep(1 + self.below(pause_ms)).await;
         let mut state = self.state.borrow_mut();
-        state.round = state.round + 1;
+        state.round += 1;
         state.pinned = [None; 2];
     }
 

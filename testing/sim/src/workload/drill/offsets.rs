@@ -134,7 +134,7 @@ pub(super) async fn stage(desk: Desk) -> Result<(), Stop> {
             0 => {
                 succeeded(commit(&desk, "", -1, 0, staged + 1).await?)?;
                 expected = staged + 1;
-                staged = staged + 1;
+                staged += 1;
             }
             // The answer does not matter: a transaction that commits must not lose its offset.
             1 => {

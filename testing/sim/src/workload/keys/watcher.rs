@@ -80,7 +80,7 @@ impl Client for Watcher {
                     }
                     cx.history.check(result.map(drop));
                     self.from = record.offset + 1;
-                    cx.history.reads = cx.history.reads + 1;
+                    cx.history.reads += 1;
                 }
                 return true;
             }

@@ -136,7 +136,7 @@ impl Operator {
         let mut plans = vec![Plan { key: 5, due: wall, time: 1_000, conduct }; usize::from(floods) * (MAX_LOCKS + 20)];
         if let Some(first) = plans.first_mut().filter(|_| self.own.is_ordered) {
             first.time = 1_000 * self.own.longest_ms;
-            self.slow_jobs = self.slow_jobs - 1;
+            self.slow_jobs -= 1;
         }
         for _ in 0..self.rng.pick(&[1, 1, 3, 8]) {
             plans.push(self.draw_job(wall));
