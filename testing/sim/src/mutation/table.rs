@@ -259,6 +259,7 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::TrustLoneSnapshot, POINTS),
     (Storage::PointBeforeFlush, POINTS),
     (Storage::KeepTruncatedPoint, POINTS),
+    (Storage::NoUpkeepRetry, POINTS),
     (Storage::ForgetCommitted, COMMITTED),
     (Storage::SetAsideNotDurable, COMMITTED),
     (Storage::JournalNotFlushed, JOURNAL_CRASHES),
