@@ -12,6 +12,7 @@ const SOURCES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
     "rust-toolchain.toml",
+    "apps",
     "broker",
     "client",
     "core",

@@ -23,7 +23,7 @@ const PURE_CRATES: &[&str] = &[
     "millrace-node",
 ];
 /// Cores that use the client's core. The crate of the client may bring impure dependencies, but no other one may.
-const CLIENT_USERS: &[&str] = &["millrace-ask", "millrace-backup", "millrace-mirror"];
+const CLIENT_USERS: &[&str] = &["millrace-host", "millrace-backup", "millrace-mirror"];
 /// Hides the client from `cargo tree`. The metadata has its own check, in which the client adds no features to `rand`.
 const WITHOUT_CLIENT: &[&str] = &["--prune", "millrace-client", "--prune", "millrace-metadata"];
 /// Runtimes, actor frameworks, sockets and random sources.

@@ -18,12 +18,12 @@ const RULES: &[(&str, &str)] = &[
     ("metadata", "core/metadata/src/mutation.rs"),
     ("coordinator", "core/coordinator/src/mutation.rs"),
     ("storage", "storage/src/mutation.rs"),
-    ("mirror", "core/mirror/src/mutation.rs"),
+    ("mirror", "apps/adoption/core/src/mutation.rs"),
     ("tier", "core/tier/src/mutation.rs"),
-    ("backup", "core/backup/src/mutation.rs"),
+    ("backup", "apps/backup/core/src/mutation.rs"),
 ];
 
-/// The test runs that have to catch the mutations. Each is the folder of a crate, the name of its test program, and the
+/// The test runs that have to catch the mutations. Each is the name of a crate, the name of its test program, and the
 /// arguments for the test runner.
 const FINDERS: &[(&str, &str, &[&str])] = &[
     ("raft", "cluster", &["mutations::", "--include-ignored", "--skip", "print_trace"]),
@@ -57,14 +57,14 @@ pub(crate) fn run_with(root: &Path, programs: &Programs) -> Result<(), String> {
     for (owner, file) in RULES {
         rules.extend(listed(root, file)?.into_iter().map(|name| (*owner, name)));
     }
-    let job = |(folder, name, filter): &(&str, &str, &[&str])| {
-        Ok(programs.test(folder, name)?.job(&[filter, &["--nocapture"][..]].concat()))
+    let job = |(finder, name, filter): &(&str, &str, &[&str])| {
+        Ok(programs.test(folder_of(finder), name)?.job(&[filter, &["--nocapture"][..]].concat()))
     };
     let jobs = FINDERS.iter().map(job).collect::<Result<Vec<Job>, String>>()?;
     let mut noticed = BTreeMap::new();
-    for (printed, (folder, ..)) in run_all(jobs)?.iter().zip(FINDERS) {
+    for (printed, (finder, ..)) in run_all(jobs)?.iter().zip(FINDERS) {
         for (name, by) in printed.lines().filter_map(row) {
-            noticed.entry(qualified(&rules, folder, name)).or_insert_with(|| format!("{folder}: {by}"));
+            noticed.entry(qualified(&rules, finder, name)).or_insert_with(|| format!("{finder}: {by}"));
         }
     }
     let mut missed = Vec::new();
@@ -76,6 +76,12 @@ pub(crate) fn run_with(root: &Path, programs: &Programs) -> Result<(), String> {
     }
     println!("{} rules, {} s", rules.len(), begin.elapsed().as_secs());
     if missed.is_empty() { Ok(()) } else { Err(format!("no test notices: {}", missed.join(", "))) }
+}
+
+/// Returns the end of the path of a crate's folder.
+fn folder_of(name: &str) -> &str {
+    let file = RULES.iter().find(|(owner, _)| *owner == name).map(|(_, file)| *file);
+    file.and_then(|file| file.strip_suffix("/src/mutation.rs")).unwrap_or(name)
 }
 
 /// Returns `CRATE::NAME` for the mutation that a test of the crate `finder` has noticed. If several crates have a

@@ -1,13 +1,13 @@
-//! This cluster's brokers and its clock, as `millrace_ask` needs them.
+//! This cluster's brokers and its clock, as `millrace_host` needs them.
 
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use kafka_protocol::protocol::Request;
-use millrace_ask::{Brokers, Cause, Clock};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
+use millrace_host::{Brokers, Cause, Clock};
 use millrace_types::{BrokerId, ErrorCode, Now};
 
 use crate::caller::Caller;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, LocalBoxFuture, select};
-use millrace_ask::Brokers;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::concern::Concern;
 use millrace_cluster::keys::KeyRing;
+use millrace_host::Brokers;
 use millrace_metadata::{Command, CommandResult};
 use millrace_mirror::report::Report;
 use millrace_node::audit::AuditEvent;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::{Failure, FetchLimits, Leader, LeaderClient, Read};
 use millrace_client::ClientError;
+use millrace_host::{Failure, FetchLimits, Leader, LeaderClient, Read};
 use millrace_metadata::Image;
 use millrace_metadata::config::DEAD_LETTER_TOPIC;
 use millrace_node::dead_letters::{HEADERS, REDRIVE_GROUP};

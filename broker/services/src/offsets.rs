@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_ask::{Leader, LeaderClient, RetryBudget};
+use millrace_host::{Leader, LeaderClient, RetryBudget};
 use millrace_types::TopicPartition;
 
 use crate::caller::Caller;

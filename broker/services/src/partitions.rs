@@ -4,7 +4,7 @@ use futures_util::future::join3;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use millrace_ask::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST};
 use millrace_types::{ErrorCode, TopicPartition};
 use serde::Serialize;
 use utoipa::ToSchema;

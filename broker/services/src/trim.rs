@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use millrace_ask::LATEST;
+use millrace_host::LATEST;
 use millrace_metadata::kinds;
 use millrace_metadata::stakes::{self, Place};
 use millrace_types::{BrokerId, ErrorCode, Offset, TopicPartition};

@@ -163,8 +163,8 @@ mod tests {
     /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
     /// `coordinator` are left out, because the simulator breaks only some of their rules.
     const LISTS: [&str; 8] = [
-        include_str!("../../../core/backup/src/mutation.rs"),
-        include_str!("../../../core/mirror/src/mutation.rs"),
+        include_str!("../../../apps/backup/core/src/mutation.rs"),
+        include_str!("../../../apps/adoption/core/src/mutation.rs"),
         include_str!("../../../core/tier/src/mutation.rs"),
         include_str!("../../../storage/src/mutation.rs"),
         include_str!("../../../core/replica/src/mutation.rs"),

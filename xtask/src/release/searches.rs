@@ -198,7 +198,7 @@ impl Work {
     pub(super) fn runs_alone(&self) -> bool {
         match self {
             Self::Fuzz(_) | Self::SeededTest(_) => false,
-            Self::Test(test) => !test.folder.starts_with("core/"),
+            Self::Test(test) => !test.folder.split('/').any(|part| part == "core"),
             Self::Seeds(_) | Self::SimulatedMutations(_) | Self::Mutations => true,
         }
     }

@@ -41,7 +41,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "Cargo.lock",
             "broker/server/src/remote",
             "broker/stores",
-            "core/backup",
+            "apps/backup/core",
             "core/tier",
             "broker/*tier*",
             "core/*tier*",
@@ -66,7 +66,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
         "applications",
         &[
             "core/coordinator",
-            "core/mirror",
+            "apps/adoption/core",
             "core/node/src/api",
             "core/*transaction*",
             "broker/*adopt*",

@@ -5,7 +5,15 @@ use super::source::Source;
 
 /// Folders that hold deterministic state machines (cores). They may use no clock, random source, thread, file or
 /// socket.
-const CORES: &[&str] = &["protocol/", "core/", "client/src/core/", "broker/services/"];
+const CORES: &[&str] = &[
+    "protocol/",
+    "core/",
+    "apps/host/",
+    "apps/adoption/core/",
+    "apps/backup/core/",
+    "client/src/core/",
+    "broker/services/",
+];
 /// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
 /// disk latency.
 ///

@@ -21,9 +21,9 @@ const CORES: &[&str] = &[
     "core/replica",
     "core/cluster",
     "core/node",
-    "core/ask",
-    "core/mirror",
-    "core/backup",
+    "apps/host",
+    "apps/adoption/core",
+    "apps/backup/core",
 ];
 /// Calls that every core's configuration must ban.
 const CORE_BANS: &[&str] = &[

@@ -6,7 +6,7 @@ use super::{Project, Violation};
 const PAGE: &str = "docs/reference/deletions.md";
 
 /// The folders with the code that runs on a data directory or a store.
-const CHECKED: [&str; 5] = ["storage/src/", "core/", "broker/server/", "broker/services/", "broker/cli/"];
+const CHECKED: [&str; 6] = ["storage/src/", "core/", "apps/", "broker/server/", "broker/services/", "broker/cli/"];
 
 /// The implementations of disks and stores, which only carry the calls out.
 const EXEMPT: [&str; 4] =

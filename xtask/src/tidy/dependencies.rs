@@ -7,18 +7,18 @@ use super::{Project, Violation};
 
 /// The allowed dependencies of one crate.
 struct Rule {
-    /// The last part of the crate's path.
-    folder: &'static str,
-    /// Workspace crates that this crate may depend on, by folder.
+    /// The crate's name without `millrace-`.
+    name: &'static str,
+    /// Workspace crates that this crate may depend on, by the same name.
     uses: &'static [&'static str],
     /// External crates that this crate may depend on; `None` allows all.
     others: Option<&'static [&'static str]>,
 }
 
 const RULES: &[Rule] = &[
-    Rule { folder: "types", uses: &[], others: Some(&["bytes", "serde", "uuid", "zeroize"]) },
+    Rule { name: "types", uses: &[], others: Some(&["bytes", "serde", "uuid", "zeroize"]) },
     Rule {
-        folder: "protocol",
+        name: "protocol",
         uses: &["types"],
         others: Some(&[
             "base64",
@@ -39,11 +39,11 @@ const RULES: &[Rule] = &[
             "zstd",
         ]),
     },
-    Rule { folder: "mutation", uses: &["types"], others: Some(&[]) },
-    Rule { folder: "pools", uses: &["types"], others: Some(&["parking_lot"]) },
-    Rule { folder: "raft", uses: &["types", "mutation"], others: Some(&["litemap", "proptest", "smallvec"]) },
+    Rule { name: "mutation", uses: &["types"], others: Some(&[]) },
+    Rule { name: "pools", uses: &["types"], others: Some(&["parking_lot"]) },
+    Rule { name: "raft", uses: &["types", "mutation"], others: Some(&["litemap", "proptest", "smallvec"]) },
     Rule {
-        folder: "metadata",
+        name: "metadata",
         uses: &["types", "pools", "mutation"],
         others: Some(&[
             "base64",
@@ -60,12 +60,12 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
-        folder: "coordinator",
+        name: "coordinator",
         uses: &["types", "pools", "mutation"],
         others: Some(&["bytes", "regex-lite", "regex-syntax", "siphasher", "thiserror", "tracing", "uuid", "proptest"]),
     },
     Rule {
-        folder: "storage",
+        name: "storage",
         uses: &["types", "protocol", "mutation"],
         others: Some(&[
             "arc-swap",
@@ -89,17 +89,17 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
-        folder: "tier",
+        name: "tier",
         uses: &["types", "pools", "protocol", "mutation", "storage"],
         others: Some(&["bolero", "bytes", "parking_lot", "thiserror", "tracing", "uuid"]),
     },
     Rule {
-        folder: "replica",
+        name: "replica",
         uses: &["types", "pools", "protocol", "mutation", "raft", "metadata", "storage", "tier"],
         others: Some(&["arc-swap", "bytes", "thiserror", "tracing", "uuid"]),
     },
     Rule {
-        folder: "cluster",
+        name: "cluster",
         uses: &["types", "protocol", "mutation", "raft", "metadata", "storage", "tier", "replica"],
         others: Some(&[
             "arc-swap",
@@ -120,7 +120,7 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
-        folder: "node",
+        name: "node",
         uses: &[
             "types",
             "pools",
@@ -148,7 +148,7 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
-        folder: "mirror",
+        name: "mirror",
         uses: &[
             "types",
             "protocol",
@@ -159,7 +159,7 @@ const RULES: &[Rule] = &[
             "replica",
             "cluster",
             "client",
-            "ask",
+            "host",
             "fake",
         ],
         others: Some(&[
@@ -174,35 +174,35 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
-        folder: "backup",
-        uses: &["types", "protocol", "mutation", "metadata", "coordinator", "tier", "cluster", "client", "ask"],
+        name: "backup",
+        uses: &["types", "protocol", "mutation", "metadata", "coordinator", "tier", "cluster", "client", "host"],
         others: Some(&["base64", "futures-util", "kafka-protocol", "serde", "serde_json", "thiserror", "tracing"]),
     },
     Rule {
-        folder: "ask",
+        name: "host",
         uses: &["types", "protocol", "cluster", "client"],
         others: Some(&["bytes", "futures-util", "kafka-protocol", "uuid"]),
     },
     Rule {
-        folder: "services",
+        name: "services",
         uses: &[
             "backup", "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node",
-            "client", "ask", "mirror", "schemas",
+            "client", "host", "mirror", "schemas",
         ],
         others: None,
     },
-    Rule { folder: "stores", uses: &["types", "metadata", "storage", "tier", "client"], others: None },
-    Rule { folder: "schemas", uses: &["types", "pools", "mutation"], others: None },
+    Rule { name: "stores", uses: &["types", "metadata", "storage", "tier", "client"], others: None },
+    Rule { name: "schemas", uses: &["types", "pools", "mutation"], others: None },
     Rule {
-        folder: "http",
+        name: "http",
         uses: &[
             "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client",
-            "schemas", "mirror", "server", "ask", "services",
+            "schemas", "mirror", "server", "host", "services",
         ],
         others: None,
     },
     Rule {
-        folder: "cli",
+        name: "cli",
         uses: &[
             "backup", "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas",
             "stores", "server", "services",
@@ -210,7 +210,7 @@ const RULES: &[Rule] = &[
         others: None,
     },
     Rule {
-        folder: "broker",
+        name: "broker",
         uses: &[
             "types", "pools", "protocol", "metadata", "storage", "cluster", "node", "client", "kit", "server", "http",
             "cli",
@@ -218,7 +218,7 @@ const RULES: &[Rule] = &[
         others: None,
     },
     Rule {
-        folder: "server",
+        name: "server",
         uses: &[
             "types",
             "pools",
@@ -235,19 +235,19 @@ const RULES: &[Rule] = &[
             "mirror",
             "stores",
             "kit",
-            "ask",
+            "host",
         ],
         others: None,
     },
-    Rule { folder: "client", uses: &["types", "protocol", "fake"], others: None },
-    Rule { folder: "support", uses: &["types"], others: Some(&[]) },
-    Rule { folder: "fake", uses: &["types", "protocol"], others: None },
-    Rule { folder: "driver", uses: &["types", "client", "kit"], others: None },
-    Rule { folder: "histories", uses: &["types", "client", "kit", "driver"], others: None },
-    Rule { folder: "kit", uses: &["protocol"], others: None },
-    Rule { folder: "bench", uses: &["types", "client", "kit", "driver", "histories", "fake"], others: None },
+    Rule { name: "client", uses: &["types", "protocol", "fake"], others: None },
+    Rule { name: "support", uses: &["types"], others: Some(&[]) },
+    Rule { name: "fake", uses: &["types", "protocol"], others: None },
+    Rule { name: "driver", uses: &["types", "client", "kit"], others: None },
+    Rule { name: "histories", uses: &["types", "client", "kit", "driver"], others: None },
+    Rule { name: "kit", uses: &["protocol"], others: None },
+    Rule { name: "bench", uses: &["types", "client", "kit", "driver", "histories", "fake"], others: None },
     Rule {
-        folder: "sim",
+        name: "sim",
         uses: &[
             "backup",
             "schemas",
@@ -263,12 +263,12 @@ const RULES: &[Rule] = &[
             "node",
             "client",
             "mirror",
-            "ask",
+            "host",
             "fake",
         ],
         others: None,
     },
-    Rule { folder: "xtask", uses: &["protocol", "replica", "broker", "sim"], others: None },
+    Rule { name: "xtask", uses: &["protocol", "replica", "broker", "sim"], others: None },
 ];
 
 const TABLES: &[&str] = &["dependencies", "dev-dependencies", "build-dependencies"];
@@ -282,7 +282,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
         .collect();
     let mut found = Vec::new();
     for (folder, text) in manifests {
-        let faults = match RULES.iter().find(|rule| folder.rsplit('/').next() == Some(rule.folder)) {
+        let faults = match rule_of(text) {
             Some(rule) => faults(rule, text),
             None => vec!["has no rule in xtask/src/tidy/dependencies.rs".to_owned()],
         };
@@ -294,6 +294,12 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
         }));
     }
     found
+}
+
+fn rule_of(manifest: &str) -> Option<&'static Rule> {
+    let manifest: toml::Table = manifest.parse().ok()?;
+    let name = manifest.get("package")?.get("name")?.as_str()?;
+    RULES.iter().find(|rule| rule.name == name.trim_start_matches("millrace-"))
 }
 
 fn faults(rule: &Rule, manifest: &str) -> Vec<String> {
@@ -323,7 +329,7 @@ fn allowed(rule: &Rule, name: &str) -> bool {
     match name.strip_prefix("millrace-") {
         Some("support") => true,
         // A crate may list itself as a dev-dependency, to switch on a feature for its tests.
-        Some(folder) => rule.folder == folder || rule.uses.contains(&folder),
+        Some(short) => rule.name == short || rule.uses.contains(&short),
         None => rule.others.is_none_or(|others| others.contains(&name)),
     }
 }
@@ -332,8 +338,8 @@ fn allowed(rule: &Rule, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn faults_of(folder: &str, manifest: &str) -> Vec<String> {
-        RULES.iter().filter(|rule| rule.folder == folder).flat_map(|rule| faults(rule, manifest)).collect()
+    fn faults_of(name: &str, manifest: &str) -> Vec<String> {
+        RULES.iter().filter(|rule| rule.name == name).flat_map(|rule| faults(rule, manifest)).collect()
     }
 
     #[test]

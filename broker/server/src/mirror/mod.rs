@@ -1,4 +1,4 @@
-//! Hosts the mirror fetcher of `core/mirror/`, and connects to the source (`docs/design/remote_data.md#adoption`).
+//! Hosts the mirror fetcher of `apps/adoption/core/`, and connects to the source (`docs/design/remote_data.md#adoption`).
 
 mod source;
 mod thread;

@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_client::properties::Properties;
 use millrace_client::raw::RawClient;
 use millrace_client::{ClientConfig, ClientError, Security};
+use millrace_host::Brokers;
 use millrace_metadata::config::ADOPT_CLIENT_PROPERTIES;
 use millrace_types::Instant;
 

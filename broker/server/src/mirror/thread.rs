@@ -8,7 +8,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use metrics::{counter, gauge};
-use millrace_ask::Brokers;
+use millrace_host::Brokers;
 use millrace_metadata::adoption::Link;
 use millrace_mirror::fetcher::{Effect, Event, MirrorFetcher, TICK, outcome};
 use millrace_node::{Answer, Call};

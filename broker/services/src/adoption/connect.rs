@@ -2,9 +2,9 @@
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_ask::Brokers;
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
+use millrace_host::Brokers;
 use millrace_mirror::error::Error;
 use millrace_mirror::host::LocalCluster;
 

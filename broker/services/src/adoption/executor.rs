@@ -1,4 +1,4 @@
-//! Gives the jobs of `core/mirror/` this cluster, and runs the executor (rule E9).
+//! Gives the jobs of `apps/adoption/core/` this cluster, and runs the executor (rule E9).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

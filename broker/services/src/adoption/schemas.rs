@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Brokers, EARLIEST, FetchLimits, LATEST, LeaderClient, Read, RetryBudget};
+use millrace_host::{Brokers, EARLIEST, FetchLimits, LATEST, LeaderClient, Read, RetryBudget};
 use millrace_metadata::SCHEMAS;
 use millrace_mirror::source;
 use millrace_protocol::legacy::upgrade;

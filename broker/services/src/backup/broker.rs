@@ -1,4 +1,4 @@
-//! Gives the jobs of `core/backup/` this broker, and finds the points that users name.
+//! Gives the jobs of `apps/backup/core/` this broker, and finds the points that users name.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_ask::{Brokers, Clock};
 use millrace_backup::restore::{Step, StepResult};
 use millrace_backup::{Backup, BackupFolder, Error, Work, find_point, point, taken_at};
 use millrace_client::ClientError;
@@ -14,6 +13,7 @@ use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
+use millrace_host::{Brokers, Clock};
 use millrace_metadata::{Command, CommandResult};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use millrace_types::{ErrorCode, Now, Timestamp};

@@ -65,7 +65,7 @@ fn is_undone(image: &Image, saved: &SavedTopic, point: &str) -> bool {
 async fn resume(caller: &Caller, id: &str, offsets: Vec<(String, i32, i64, String)>) -> Result<(), ServiceError> {
     for (topic, partition, start, state) in offsets {
         if !state.is_empty() {
-            let request = millrace_ask::deliveries::resume(id, &topic, partition, start, state);
+            let request = millrace_host::deliveries::resume(id, &topic, partition, start, state);
             let response = caller.ask(coordinators::find(caller, id).await?, &request, 0).await?;
             ServiceError::check(response.error_code, response.error_message.as_deref())?;
         }

@@ -1,4 +1,4 @@
-//! Backups, restore points, undos and the broker's part in a restore (`core/backup/`).
+//! Backups, restore points, undos and the broker's part in a restore (`apps/backup/core/`).
 
 mod broker;
 mod contents;

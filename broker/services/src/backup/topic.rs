@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_ask::LATEST;
 use millrace_backup::Error;
 use millrace_backup::undo::{self, Order, Preview, State};
+use millrace_host::LATEST;
 use millrace_metadata::stakes::{self, Place};
 use millrace_types::TopicPartition;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};

@@ -13,7 +13,7 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 };
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
-use millrace_ask::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST};
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};

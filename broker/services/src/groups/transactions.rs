@@ -6,7 +6,7 @@ use futures_util::future::{LocalBoxFuture, join_all, join3};
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use millrace_ask::LATEST;
+use millrace_host::LATEST;
 use millrace_metadata::TRANSACTION_STATE;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, Offset, ProducerId, TopicPartition};

@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{RetryBudget, routed, together};
 use millrace_cluster::calls::RoutedCall;
+use millrace_host::{RetryBudget, routed, together};
 use millrace_metadata::config::DEAD_LETTER_TOPIC;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image, Topic};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use millrace_ask::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST};
 use millrace_metadata::membership::Feature;
 use millrace_node::remote::{BothTiers, Downloads};
 use millrace_types::acl::{Operation, ResourceType};

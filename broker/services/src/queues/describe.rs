@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use millrace_ask::{EARLIEST, LATEST, together};
+use millrace_host::{EARLIEST, LATEST, together};
 use millrace_metadata::Topic;
 use millrace_metadata::config::{
     GROUP_SHARE_RECORD_LOCK_DURATION_MS, SHARE_ISOLATION_LEVEL, SHARE_RECORD_LOCK_DURATION_MS, SHARE_TOPICS, derived,

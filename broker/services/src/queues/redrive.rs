@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use millrace_ask::{LeaderClient, RetryBudget};
+use millrace_host::{LeaderClient, RetryBudget};
 use millrace_metadata::Topic;
 use millrace_metadata::tiering::topic_of_folder;
 use millrace_node::dead_letters::{Envelope, HEADERS, REDRIVE_SEQUENCE};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use millrace_ask::{EARLIEST, RetryBudget, text};
+use millrace_host::{EARLIEST, RetryBudget, text};
 use millrace_metadata::config::{
     CLEANUP_POLICY, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE,
     GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, MAX_MESSAGE_BYTES, QUEUE_GUARD_ENABLE, QUEUE_NAMES, REMOTE_STORAGE_ENABLE,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_ask::RetryBudget;
+use millrace_host::RetryBudget;
 use millrace_metadata::membership::Feature;
 use millrace_node::group::{JobCounts, ShareCall};
 use millrace_types::acl::{Operation, ResourceType};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
-use millrace_ask::RetryBudget;
 use millrace_client::core::kv;
 use millrace_client::{ClientError, ProducerRecord};
 use millrace_cluster::calls::CALL_TIMEOUT;
+use millrace_host::RetryBudget;
 use millrace_protocol::conditional::known_header;
 use millrace_types::{ErrorCode, Offset};
 

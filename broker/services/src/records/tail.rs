@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use millrace_ask::LATEST;
 use millrace_client::core::kv;
+use millrace_host::LATEST;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Instant, Offset};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_ask::LATEST;
+use millrace_host::LATEST;
 use millrace_types::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Leader, RetryBudget};
+use millrace_host::{Leader, RetryBudget};
 use millrace_metadata::config::TopicSettings;
 use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 

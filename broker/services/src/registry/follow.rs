@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_ask::{EARLIEST, LATEST, RetryBudget};
+use millrace_host::{EARLIEST, LATEST, RetryBudget};
 use millrace_schemas::registry::{Code, Page, Position, Registry, View};
 
 use super::log::{Fetched, Log};

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
+use millrace_host::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_metadata::config::FLUSH_MESSAGES;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};

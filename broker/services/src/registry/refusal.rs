@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use millrace_ask::Cause;
+use millrace_host::Cause;
 use millrace_schemas::registry::{Code, RegistryError};
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use millrace_ask::{Failure, RetryBudget};
+use millrace_host::{Failure, RetryBudget};
 use millrace_metadata::membership::Feature;
 use millrace_schemas::registry::{Change, Code, RegistryError};
 use millrace_types::SchemaIdRanges;

@@ -8,7 +8,7 @@ use super::SCENES;
 use super::operator::is_placeholder;
 
 /// The folders with the product's code.
-const SOURCES: [&str; 5] = ["broker", "client/src", "core", "protocol", "storage"];
+const SOURCES: [&str; 6] = ["apps", "broker", "client/src", "core", "protocol", "storage"];
 
 /// The sections of the list that are no scene.
 const SAME: &str = "same command";

@@ -9,7 +9,7 @@ use super::Catcher::{self, Simulator, Test};
 
 pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     // One seed in a hundred notices it, such as 420.
-    (Mirror::TrustLastBatch, Test("core/mirror/src/fetcher/tests.rs: the_tests_notice_their_mutations")),
+    (Mirror::TrustLastBatch, Test("apps/adoption/core/src/fetcher/tests.rs: the_tests_notice_their_mutations")),
     (Mirror::IgnoreStaleGap, Simulator),
     (Mirror::ImportBeforeRecords, Simulator),
     (Mirror::ForgetGap, Simulator),
@@ -17,24 +17,24 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::VerifyOnlyCopied, Simulator),
     (Mirror::FenceWithoutProof, Simulator),
     (Mirror::ReturnKeepsFence, Simulator),
-    (Mirror::DeleteWithSource, Test("core/mirror/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
-    (Mirror::PromoteDeletedRecords, Test("core/mirror/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
-    (Mirror::KilledReturnLiftsFence, Test("core/mirror/src/tests/standby.rs: an_abandoned_return_is_noticed")),
-    (Mirror::ReturnWithoutTombstones, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
-    (Mirror::ImportPastStop, Test("core/mirror/src/tests/standby.rs: an_import_past_a_stop_is_noticed")),
-    (Mirror::FailedReturnLiftsFence, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
-    (Mirror::ReturnOnlyAboveCut, Test("core/mirror/src/job/tests/carried.rs: a_torn_return_is_noticed")),
-    (Mirror::ReturnWithoutStages, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
-    (Mirror::ShareFence, Test("core/mirror/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::DeleteWithSource, Test("apps/adoption/core/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
+    (Mirror::PromoteDeletedRecords, Test("apps/adoption/core/src/fetcher/tests.rs: an_untimely_deletion_is_noticed")),
+    (Mirror::KilledReturnLiftsFence, Test("apps/adoption/core/src/tests/standby.rs: an_abandoned_return_is_noticed")),
+    (Mirror::ReturnWithoutTombstones, Test("apps/adoption/core/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ImportPastStop, Test("apps/adoption/core/src/tests/standby.rs: an_import_past_a_stop_is_noticed")),
+    (Mirror::FailedReturnLiftsFence, Test("apps/adoption/core/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ReturnOnlyAboveCut, Test("apps/adoption/core/src/job/tests/carried.rs: a_torn_return_is_noticed")),
+    (Mirror::ReturnWithoutStages, Test("apps/adoption/core/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
+    (Mirror::ShareFence, Test("apps/adoption/core/src/job/tests/back.rs: an_unguarded_return_is_noticed")),
     (Mirror::EndWithoutLook, Simulator),
-    (Mirror::QueueWithoutSettings, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
-    (Mirror::KeepDeletedQueue, Test("core/mirror/src/tests/queues.rs: the_tests_notice_their_mutations")),
+    (Mirror::QueueWithoutSettings, Test("apps/adoption/core/src/tests/queues.rs: the_tests_notice_their_mutations")),
+    (Mirror::KeepDeletedQueue, Test("apps/adoption/core/src/tests/queues.rs: the_tests_notice_their_mutations")),
     // The simulated sources keep their settings.
-    (Mirror::SettingsOfAnyTopic, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
+    (Mirror::SettingsOfAnyTopic, Test("apps/adoption/core/src/tests/readiness.rs: the_tests_notice_their_mutations")),
     // A whole promotion rarely fits into one simulated read of the source.
-    (Mirror::CopyPassingFence, Test("core/mirror/src/tests/standby.rs: a_copied_fence_is_noticed")),
+    (Mirror::CopyPassingFence, Test("apps/adoption/core/src/tests/standby.rs: a_copied_fence_is_noticed")),
     // The last look at the fence leaves this race only the time of one command.
-    (Mirror::LiftAnyFence, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
+    (Mirror::LiftAnyFence, Test("apps/adoption/core/src/tests/readiness.rs: the_tests_notice_their_mutations")),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[

@@ -16,11 +16,11 @@ pub(super) const BACKUP: &[(Backup, Catcher)] = &[
     (Backup::DeleteUnreadInput, Simulator),
     (Backup::MeasureWithoutHold, Simulator),
     (Backup::PurgePinnedFolder, Simulator),
-    (Backup::ThinPromisedPoint, Test("core/backup/src/point/catalog/promises.rs")),
+    (Backup::ThinPromisedPoint, Test("apps/backup/core/src/point/catalog/promises.rs")),
     (Backup::IgnoreInheritedPoints, Simulator),
     (Backup::TopicsOfNewestBackup, Simulator),
     (Backup::LeaveOutNumbers, Simulator),
-    (Backup::RepeatGeneration, Test("core/backup/src/restore/source.rs")),
+    (Backup::RepeatGeneration, Test("apps/backup/core/src/restore/source.rs")),
     (Backup::MeasureDuringRestore, Simulator),
 ];
 

@@ -4,8 +4,8 @@
 
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{JoinGroupRequest, ResponseKind};
-use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
+use millrace_host::{Brokers, text};
 use millrace_mirror::source::cluster_without_topics;
 use millrace_types::ErrorCode;
 

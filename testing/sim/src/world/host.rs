@@ -78,7 +78,7 @@ impl Host {
     }
 }
 
-impl millrace_ask::Clock for Host {
+impl millrace_host::Clock for Host {
     fn now(&self) -> Now {
         self.clock.now(self.handle.micros())
     }

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_ask::Brokers;
 use millrace_client::ClientError;
 use millrace_client::core::raw::{RawCore, Target};
 use millrace_client::core::{Machine, Random};
+use millrace_host::Brokers;
 use millrace_types::{Instant, Offset};
 
 use super::adoption::{Adoption, SCRIPT_HOST, Source};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use millrace_ask::{RetryBudget, routed};
 use millrace_cluster::calls::RoutedCall;
+use millrace_host::{RetryBudget, routed};
 use millrace_metadata::membership::Feature;
 use millrace_node::group::{LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
 use millrace_types::acl::{Operation, ResourceType};

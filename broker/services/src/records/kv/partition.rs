@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::RetryBudget;
 use millrace_client::core::kv::{self, Write};
 use millrace_client::record::ProducerStamp;
 use millrace_client::{ClientError, TopicPartition};
+use millrace_host::RetryBudget;
 use millrace_protocol::conditional::{Entry, Page, Query, Refusal};
 use millrace_types::{ErrorCode, Offset};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
-use millrace_ask::{EARLIEST, Failure, FetchLimits, Fetched, LeaderClient, Read, RetryBudget, backoff};
+use millrace_host::{EARLIEST, Failure, FetchLimits, Fetched, LeaderClient, Read, RetryBudget, backoff};
 use millrace_types::{BrokerId, ErrorCode, Instant, Offset, ProducerId};
 
 use super::cursor::Order;

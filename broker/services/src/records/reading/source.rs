@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use millrace_ask::{EARLIEST, Failure, LATEST, LeaderClient, RetryBudget};
+use millrace_host::{EARLIEST, Failure, LATEST, LeaderClient, RetryBudget};
 use millrace_types::{ErrorCode, Offset, Timestamp};
 
 use super::cursor::Cursor;

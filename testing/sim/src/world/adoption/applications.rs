@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, OffsetCommitRequest,
     ProduceRequest, ResponseKind,
 };
-use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
+use millrace_host::Brokers;
 use millrace_mirror::source::{self, Cluster};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, ProducerId};

@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Brokers, Clock as _};
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_host::{Brokers, Clock as _};
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor;

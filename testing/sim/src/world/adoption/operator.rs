@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use millrace_ask::Clock as _;
+use millrace_host::Clock as _;
 use millrace_metadata::adoption::Promotion;
 use millrace_mirror::error::{Error, Result};
 use millrace_mirror::job::{self, Job, Kind, Progress};

@@ -8,8 +8,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest, ResponseKind,
 };
-use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
+use millrace_host::Brokers;
 use millrace_mirror::source;
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_types::{Offset, Producer, TransactionOutcome};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ResponseKind, ShareFetchRequest};
-use millrace_ask::{Brokers, text, together};
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::{LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
+use millrace_host::{Brokers, text, together};
 use millrace_mirror::source;
 use millrace_support::SeededRng;
 use millrace_types::{Offset, TopicId, TopicPartition};

@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::DeleteGroupsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use millrace_ask::text;
 use millrace_client::core::raw::Target;
+use millrace_host::text;
 
 use super::operator::DONE;
 use super::requests::Resource::{Group, Topic};

@@ -21,10 +21,10 @@ use kafka_protocol::messages::{
     ResponseKind, alter_configs_request,
 };
 use kafka_protocol::protocol::{Decodable, Request};
-use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::ShareCall;
+use millrace_host::{Brokers, text};
 use millrace_metadata::config::derived;
 use millrace_mirror::source;
 use millrace_node::Call;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use millrace_ask::Clock;
 use millrace_backup::point;
 use millrace_backup::undo::{self, Order, State};
+use millrace_host::Clock;
 use millrace_metadata::{
     Command, CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, DeleteTopics, Image, ResourceChange,
     SetConfigs, TopicRef,

@@ -17,8 +17,8 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, ResponseKind,
     TxnOffsetCommitRequest,
 };
-use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
+use millrace_host::{Brokers, text};
 use millrace_mirror::source::{self, Cluster};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, Record, RecordIter};
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};

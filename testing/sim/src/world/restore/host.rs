@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_ask::{Brokers, Clock};
 use millrace_backup::{Backup, Work};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
+use millrace_host::{Brokers, Clock};
 use millrace_metadata::{Command, CommandResult};
 use millrace_mirror::source::cluster_without_topics;
 use millrace_node::Call;

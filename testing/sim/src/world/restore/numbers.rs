@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ResponseKind;
-use millrace_ask::{Brokers, Clock};
 use millrace_client::core::kv::{self, Write};
 use millrace_client::core::raw::Target;
 use millrace_client::record::ProducerStamp;
 use millrace_client::{ClientError, TopicPartition};
+use millrace_host::{Brokers, Clock};
 use millrace_metadata::SCHEMAS;
 use millrace_node::{Answer, Call};
 use millrace_protocol::conditional::Query;

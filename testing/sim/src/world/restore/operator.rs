@@ -2,9 +2,9 @@
 
 use std::sync::Mutex;
 
-use millrace_ask::Clock;
 use millrace_backup::restore::{OBJECT_MEBIBYTES, ParallelFor, Plan, Present, RestoreChoices, Source, Step, take_step};
 use millrace_backup::{BackupFolder, Error, point};
+use millrace_host::Clock;
 use millrace_metadata::tiering::cluster_folder;
 use millrace_metadata::{Command, CommandResult, CreateTopics, NewTopic, SCHEMAS};
 use millrace_tier::restore::{Archive, RestoreError};
