@@ -1,4 +1,4 @@
-//! Asks the leaders of partitions on behalf of the broker's own jobs.
+//! The [`Host`] of all background work, and the way in which that work asks the leaders of partitions.
 //!
 //! [`LeaderClient`] fetches, produces and lists offsets, and [`routed`] makes a routed call. Each repeats its request
 //! within a [`RetryBudget`], and returns an [`Answer`]: done, refused or unknown. Nothing here has a socket, clock or
@@ -19,7 +19,7 @@ mod tests;
 
 pub use answer::{Answer, Cause, Failure};
 pub use calls::routed;
-pub use host::{Brokers, Clock, together};
+pub use host::{Brokers, Clock, ClusterAccess, Host, Job, Pool, together, work};
 pub use leaders::{Leader, LeaderClient, PartitionName};
 pub use requests::{EARLIEST, FetchLimits, Fetched, LATEST, Produced, Read, text};
 pub use retry_budget::{RetryBudget, backoff};

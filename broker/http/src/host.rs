@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, select};
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
 use millrace_cluster::calls::{BrokerCall, CallRefusal, RoutedAnswer, RoutedCall};
 use millrace_cluster::concern::Concern;
 use millrace_cluster::keys::KeyRing;
-use millrace_host::Brokers;
-use millrace_metadata::{Command, CommandResult};
+use millrace_host::{Brokers, Clock, ClusterAccess, Host, Job, Pool};
+use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::report::Report;
 use millrace_node::Call;
 use millrace_node::audit::AuditEvent;
@@ -23,10 +27,13 @@ use millrace_server::own_client::remote::{self, RemoteClient};
 use millrace_server::own_client::{cores, metadata};
 use millrace_server::state::ServerState;
 use millrace_services::caller::Caller;
+use millrace_services::caller_client::ask_as_broker;
 use millrace_services::error::{Reply, ServiceError, StatusCode};
-use millrace_services::host::{Host, Job, Pool, RequestContext, Requester, Task};
+use millrace_services::host::{RequestContext, Requester, ServiceHost, Task};
 use millrace_storage::Disk;
+use millrace_tier::{Failure, Lane, Outcome, Request, StoreError};
 use millrace_types::{BrokerId, DirectoryId, Instant, Now};
+use tokio::sync::oneshot;
 
 use crate::pools::Pools;
 use crate::server::Server;
@@ -39,25 +46,72 @@ pub(crate) struct RealHost {
     pub(crate) pools: Pools,
 }
 
-impl Host for RealHost {
+impl Clock for RealHost {
     fn now(&self) -> Now {
         self.shared.node.directory.clock().correct(self.shared.clock.now())
     }
 
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(time))
+    }
+}
+
+impl Brokers for RealHost {
+    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        ask_as_broker(self, self.shared.node.settings.broker_id, to, request)
+    }
+}
+
+impl ClusterAccess for RealHost {
+    fn image(&self) -> Arc<Image> {
+        self.directory().image()
+    }
+
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        Box::pin(metadata::submit(&self.shared, command))
+    }
+
+    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        Box::pin(async move { cores::call(&self.shared, Call::Routed(call)).await.routed() })
+    }
+}
+
+impl Host for RealHost {
+    fn directory(&self) -> &Directory {
+        &self.shared.node.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        millrace_node::host::is_executor(self.directory())
+    }
+
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        self.start_store_call(millrace_tier::Call::new(Lane::Control, request, |outcome| drop(reply.send(outcome))));
+        let stopping = || Err(StoreError { failure: Failure::Unavailable, cause: "it is stopping".to_owned() });
+        Box::pin(async move { outcome.await.unwrap_or_else(|_| stopping()) })
+    }
+
+    fn execute(&self, pool: Pool, job: Job) {
+        self.pools.execute(pool, job);
+    }
+
+    fn keys(&self) -> Option<Arc<KeyRing>> {
+        self.keys.current()
+    }
+
+    fn random(&self) -> [u8; 24] {
+        millrace_server::random::bytes()
+    }
+}
+
+impl ServiceHost for RealHost {
     fn clock_doubt(&self) -> i64 {
         self.shared.node.directory.clock().doubt(self.shared.clock.now())
     }
 
     fn instant(&self) -> Instant {
         self.shared.clock.instant()
-    }
-
-    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
-        Box::pin(tokio::time::sleep(time))
-    }
-
-    fn random(&self) -> [u8; 24] {
-        millrace_server::random::bytes()
     }
 
     fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
@@ -71,10 +125,6 @@ impl Host for RealHost {
 
     fn give_way(&self) {
         std::thread::yield_now();
-    }
-
-    fn execute(&self, pool: Pool, job: Job) {
-        self.pools.execute(pool, job);
     }
 
     fn request<'a>(&'a self, request_context: RequestContext<'a>, frame: Bytes) -> Reply<'a, Bytes> {
@@ -105,14 +155,6 @@ impl Host for RealHost {
         })
     }
 
-    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
-        Box::pin(metadata::submit(&self.shared, command))
-    }
-
-    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
-        Box::pin(async move { cores::call(&self.shared, Call::Routed(call)).await.routed() })
-    }
-
     fn connect(&self, addresses: &[String], cluster_id: Option<&str>) -> Result<Box<dyn Brokers>, String> {
         Ok(Box::new(
             millrace_server::mirror::connect(&self.shared, addresses, cluster_id).map_err(|it| it.to_string())?,
@@ -123,16 +165,12 @@ impl Host for RealHost {
         self.shared.storage.disk.clone()
     }
 
-    fn store(&self, call: millrace_tier::Call) {
+    fn start_store_call(&self, call: millrace_tier::Call) {
         self.shared.store.call(call);
     }
 
     fn audit(&self, event: AuditEvent) {
         self.shared.audit.record(event);
-    }
-
-    fn keys(&self) -> Option<Arc<KeyRing>> {
-        self.keys.current()
     }
 
     fn single_broker_flush_time(&self) -> Option<Duration> {

@@ -5,9 +5,9 @@ use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
 use crossbeam_channel::{Receiver, Sender};
+use millrace_host::{Job, Pool};
 use millrace_server::metrics::gauge_value;
 use millrace_server::metrics::registry::REGISTRY_QUEUED;
-use millrace_services::host::{Job, Pool};
 
 /// The nice value of the threads for records. They get a tenth of a contested core. At 19, they would starve.
 const NICE: i32 = 10;

@@ -7,7 +7,7 @@ use millrace_node::FrontState;
 
 use crate::caller::{Caller, Options, Question, Services, States};
 use crate::capacity::Capacity;
-use crate::host::Host;
+use crate::host::ServiceHost;
 
 /// Returns the handlers of all questions that brokers ask each other.
 fn questions() -> Vec<Question> {
@@ -28,7 +28,7 @@ fn questions() -> Vec<Question> {
 }
 
 /// Creates the services of a broker, and returns the broker as their caller.
-pub fn create(host: Arc<dyn Host>, node: Arc<FrontState>, options: Options) -> Caller {
+pub fn create(host: Arc<dyn ServiceHost>, node: Arc<FrontState>, options: Options) -> Caller {
     let records = Capacity::new(&host, &node, options.connections, options.record_threads);
     Caller::of_broker(Arc::new(Services {
         host,

@@ -12,13 +12,12 @@ use millrace_cluster::calls::CALL_TIMEOUT;
 use millrace_cluster::trust::is_describing_api;
 use millrace_node::FrontState;
 use millrace_node::audit::{AuditEvent, Decision};
+use millrace_types::BrokerId;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
-use millrace_types::{BrokerId, Principal};
 
 use crate::capacity::Capacity;
-use crate::codec;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::{Host, RequestContext, Requester};
+use crate::host::{RequestContext, Requester, ServiceHost};
 
 /// How long a user waits for another broker to describe something. The response then shows that part as unknown.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,7 +42,7 @@ pub struct Options {
 /// The services of one broker.
 pub struct Services {
     /// The process around them.
-    pub host: Arc<dyn Host>,
+    pub host: Arc<dyn ServiceHost>,
     /// The metadata, the leaders, the views of this broker's replicas, and its settings.
     pub node: Arc<FrontState>,
     /// The limits of the requests for records.
@@ -85,7 +84,7 @@ pub struct Caller {
 impl Caller {
     /// The broker itself, to which no ACL applies.
     pub(crate) fn of_broker(services: Arc<Services>) -> Self {
-        let requester = Requester { principal: Principal::broker(), host: "127.0.0.1".into() };
+        let requester = Requester::broker();
         Self { services, requester, is_admitted: true, request: String::new(), agent: String::new() }
     }
 
@@ -199,10 +198,7 @@ impl Caller {
         version: i16,
         timeout: Duration,
     ) -> Result<R::Response, ServiceError> {
-        let malformed = |error| ServiceError::internal(format!("broker {to}: {error}"));
-        let frame = codec::encode(request, version).map_err(malformed)?;
-        let response = self.host.request(RequestContext { to, requester: &self.requester, timeout }, frame).await?;
-        codec::decode::<R>(response, version).map_err(malformed)
+        self.host.exchange(RequestContext { to, requester: &self.requester, timeout }, request, version).await
     }
 }
 

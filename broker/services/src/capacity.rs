@@ -19,6 +19,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use millrace_host::Pool;
 use millrace_metadata::config::Share;
 use millrace_node::FrontState;
 use millrace_pools::{Account, Charge, Full, Kind};
@@ -28,7 +29,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::codec::CLIENT_ID;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::{Host, Pool, Requester};
+use crate::host::{Requester, ServiceHost};
 
 /// How long a request waits for a place. Most searches take milliseconds, so a burst of page loads passes.
 const PLACE_WAIT: Duration = Duration::from_secs(1);
@@ -69,7 +70,7 @@ pub struct Capacity {
     pub(crate) produces: ThrottleDeadlines,
     /// Reads by key have their own quota, which must not delay a renewal.
     pub(crate) reads: ThrottleDeadlines,
-    host: Arc<dyn Host>,
+    host: Arc<dyn ServiceHost>,
     /// One permit for each worker without a job.
     idle: Arc<Semaphore>,
 
@@ -177,7 +178,7 @@ fn grant(account: &Account, wanted: usize) -> Option<Charge> {
 
 impl Capacity {
     /// Tails and waiting acquires last long, so one owner gets a quarter of the interface's `connections` for each.
-    pub(crate) fn new(host: &Arc<dyn Host>, node: &Arc<FrontState>, connections: usize, threads: usize) -> Self {
+    pub(crate) fn new(host: &Arc<dyn ServiceHost>, node: &Arc<FrontState>, connections: usize, threads: usize) -> Self {
         let lasting = (connections / 4).clamp(2, 32);
         for kind in [Kind::Tails, Kind::LockWaits] {
             // The places that this owner must leave to the others and to the administrators come on top.

@@ -7,17 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, LocalBoxFuture, select};
-use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use kafka_protocol::protocol::Request;
 use millrace_cluster::concern::Concern;
-use millrace_cluster::keys::KeyRing;
-use millrace_host::Brokers;
-use millrace_metadata::{Command, CommandResult};
+use millrace_host::{Brokers, Host, Pool};
 use millrace_mirror::report::Report;
 use millrace_node::audit::AuditEvent;
 use millrace_storage::Disk;
-use millrace_types::{BrokerId, DirectoryId, Instant, Now, Principal};
-use tokio::sync::oneshot;
+use millrace_types::{BrokerId, DirectoryId, Instant, Principal};
 
+use crate::codec;
 use crate::error::{Reply, ServiceError};
 
 /// The client in whose name a service acts.
@@ -27,6 +25,13 @@ pub struct Requester {
     pub principal: Principal,
     /// Its IP address.
     pub host: Arc<str>,
+}
+
+impl Requester {
+    /// The broker itself, to which no ACL applies.
+    pub(crate) fn broker() -> Self {
+        Self { principal: Principal::broker(), host: "127.0.0.1".into() }
+    }
 }
 
 /// The receiver, the user and the time limit of a request.
@@ -40,46 +45,21 @@ pub struct RequestContext<'a> {
     pub timeout: Duration,
 }
 
-/// The threads for work that takes long. No job waits for another, so a host may also run each at once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pool {
-    /// Threads that may block on the disk.
-    Blocking,
-    /// A few threads of low priority.
-    Records,
-    /// One thread with a bounded queue, which replays the registry's log and parses no schema.
-    Registry,
-    /// One thread with a large stack and a bounded queue, which parses schemas.
-    Parser,
-}
-
-/// Work for a [`Pool`].
-pub type Job = Box<dyn FnOnce() + Send>;
-
 /// Creates a future on the thread that polls it.
 pub type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
-/// One broker. Every future ends within a time limit.
-pub trait Host: Send + Sync {
-    /// Reads the monotonic clock and the cluster's time (rule V9).
-    fn now(&self) -> Now;
-    /// The milliseconds by which that time may be ahead (rule V10).
+/// A [`Host`] that also acts for users, and reports its own condition. Its clock shows the cluster's time (rule V9).
+pub trait ServiceHost: Host + Send + Sync {
+    /// The milliseconds by which the cluster's time may be ahead (rule V10).
     fn clock_doubt(&self) -> i64 {
         0
     }
     /// Reads the monotonic clock.
     fn instant(&self) -> Instant;
-    /// Waits.
-    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()>;
-    /// Returns random bytes that are fit for a nonce.
-    fn random(&self) -> [u8; 24];
-
     /// Polls `task` on the calling thread, until one of them ends.
     fn spawn(&self, task: LocalBoxFuture<'static, ()>);
     /// Runs `task` on a thread of its own, until the result is dropped.
     fn spawn_apart(&self, name: &str, task: Task) -> Result<Box<dyn Any + Send>, ServiceError>;
-    /// Queues `job`, or drops it if the pool cannot take it.
-    fn execute(&self, pool: Pool, job: Job);
     /// Lets other threads run in the middle of a long job.
     fn give_way(&self) {}
 
@@ -93,22 +73,15 @@ pub trait Host: Send + Sync {
         is_guarded: bool,
         body: Bytes,
     ) -> Reply<'a, Bytes>;
-    /// Changes the metadata. After a success, this broker's image has the change.
-    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult>;
-    /// Calls the leader of a partition.
-    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer>;
     /// Connects to another cluster. With `cluster_id`, it must be that one. The error is a text for the operator.
     fn connect(&self, addresses: &[String], cluster_id: Option<&str>) -> Result<Box<dyn Brokers>, String>;
 
     /// The data directory.
     fn disk(&self) -> Arc<dyn Disk>;
-    /// Calls the remote store.
-    fn store(&self, call: millrace_tier::Call);
+    /// Starts a call of the remote store that has its own receiver.
+    fn start_store_call(&self, call: millrace_tier::Call);
     /// Writes to the audit log.
     fn audit(&self, event: AuditEvent);
-    /// The cluster keys, if there are any.
-    fn keys(&self) -> Option<Arc<KeyRing>>;
-
     /// Whether clients can be served.
     fn is_ready(&self) -> bool;
     /// The reason why the readiness probe fails, if it does.
@@ -135,7 +108,7 @@ pub trait Host: Send + Sync {
     fn take_produce_p99(&self) -> Option<Duration>;
 }
 
-impl dyn Host {
+impl dyn ServiceHost + '_ {
     /// Returns `None` if `work` takes longer than `time`.
     pub(crate) async fn within<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(work), self.sleep(time)).await {
@@ -150,14 +123,21 @@ impl dyn Host {
         pool: Pool,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Reply<'static, T> {
-        let (reply, result) = oneshot::channel();
-        let job = move || {
-            if !reply.is_closed() {
-                let _given_up = reply.send(job());
-            }
-        };
-        self.execute(pool, Box::new(job));
+        let result = millrace_host::work(self, pool, job);
         let dropped = "the broker has no thread for this work; its log has the cause";
-        Box::pin(async move { result.await.map_err(|_| ServiceError::internal(dropped.to_owned())) })
+        Box::pin(async move { result.await.ok_or_else(|| ServiceError::internal(dropped.to_owned())) })
+    }
+
+    /// Sends a Kafka request, and decodes its response.
+    pub(crate) async fn exchange<R: Request>(
+        &self,
+        request_context: RequestContext<'_>,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, ServiceError> {
+        let malformed = |error| ServiceError::internal(format!("broker {}: {error}", request_context.to));
+        let frame = codec::encode(request, version).map_err(malformed)?;
+        let response = self.request(request_context, frame).await?;
+        codec::decode::<R>(response, version).map_err(malformed)
     }
 }

@@ -1,14 +1,14 @@
 //! The services of a broker beside the Kafka protocol: adoption, backups, health, history, lag, the schema registry,
 //! and the search in records.
 //!
-//! They reach clocks, threads, files and other brokers only through [`host::Host`]. Each acts in the name of a
+//! They reach clocks, threads, files and other brokers only through [`host::ServiceHost`]. Each acts in the name of a
 //! [`caller::Caller`], whose ACLs apply.
 //!
 //! Public functions return boxed futures. The body of an `async fn` would be compiled in the crate that polls it, and
 //! the crates above this one are optimized for size, not for speed.
 //!
 //! Services read the metadata and the replicas from `FrontState`, the state that the broker's request handlers share.
-//! The real broker implements `Host` in `broker/http/src/host.rs`, and tests use a fake. The simulator does not run the
+//! The real broker implements that host in `broker/http/src/host.rs`, and tests use a fake. The simulator does not run the
 //! services.
 //!
 //! - A service reaches the state that it keeps between requests through `Caller::state`.
@@ -23,7 +23,7 @@ pub mod backup;
 pub mod broker_details;
 pub mod bundle;
 pub mod caller;
-mod caller_client;
+pub mod caller_client;
 pub mod capacity;
 pub mod codec;
 pub mod command;

@@ -180,8 +180,8 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "host",
-        uses: &["types", "protocol", "cluster", "client"],
-        others: Some(&["bytes", "futures-util", "kafka-protocol", "uuid"]),
+        uses: &["types", "protocol", "metadata", "tier", "cluster", "client"],
+        others: Some(&["bytes", "futures-channel", "futures-util", "kafka-protocol", "uuid"]),
     },
     Rule {
         name: "services",

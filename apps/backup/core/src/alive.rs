@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_host::Host;
 use millrace_metadata::tiering::cluster_folder;
 use millrace_tier::Request;
 use millrace_tier::alive::{Heartbeat, MAX_PERIOD, path, timeout};
@@ -9,7 +10,6 @@ use millrace_tier::restore::{Archive, RestoreError};
 use millrace_types::restoration_of;
 
 use crate::error::Result;
-use crate::host::Host;
 use crate::writer::{POLL_INTERVAL, interval};
 
 pub(crate) async fn run(host: &dyn Host) {

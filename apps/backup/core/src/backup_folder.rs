@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_host::Host;
 use millrace_metadata::Image;
 use millrace_metadata::tiering::cluster_folder;
 use millrace_tier::{Request, Response};
@@ -16,7 +17,7 @@ use millrace_types::Timestamp;
 
 use crate::error::{Error, Result};
 use crate::format::Backup;
-use crate::host::Host;
+use crate::host::HostExt;
 
 /// The number of objects that always stay in a folder.
 pub(crate) const OBJECTS_KEPT: usize = 3;
@@ -134,7 +135,7 @@ impl BackupFolder {
             _ => image.epoch(),
         };
         let credentials = image.security().credentials().cloned().collect::<Vec<_>>();
-        let keys = host.keys();
+        let keys = host.keys().map(|keys| (keys, host.random()));
         let encode = move || {
             keys.iter().try_for_each(|(keys, nonce)| backup.seal(&credentials, keys, *nonce))?;
             backup.encode()

@@ -9,14 +9,14 @@ use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest, RequestKin
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::Import;
-use millrace_host::{Failure, RetryBudget, deliveries, routed};
+use millrace_host::{Failure, Host, RetryBudget, deliveries, routed};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, ConfigOperation, ConfigResource, ResourceChange, SetConfigs};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::format::SavedGroup;
-use crate::host::Host;
+use crate::host::HostExt;
 
 /// The most groups in one request.
 const GROUPS_PER_REQUEST: usize = 200;

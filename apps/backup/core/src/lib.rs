@@ -19,11 +19,11 @@ pub mod undo;
 mod writer;
 
 use futures_util::future::{LocalBoxFuture, join4};
+use millrace_host::Host;
 
 pub use backup_folder::{BackupFolder, PointKind, find_point, point_id, taken_at};
 pub use error::Error;
 pub use format::{Backup, LeftOut, SavedEnd, SavedGroup, SavedTopic};
-pub use host::{Host, Work};
 
 /// Takes backups and restore points, and carries undos out, for as long as it is polled.
 pub fn run(host: &dyn Host) -> LocalBoxFuture<'_, ()> {

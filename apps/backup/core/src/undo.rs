@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use millrace_host::RetryBudget;
+use millrace_host::{Host, RetryBudget};
 use millrace_metadata::config::{CONDITIONAL_APPEND_ENABLE, QUEUE_NAMES, derived};
 use millrace_metadata::tiering::{StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
@@ -21,7 +21,7 @@ use millrace_types::{ErrorCode, Offset, Timestamp, generation_above, restore_epo
 use crate::backup_folder::{self, BackupFolder};
 use crate::error::{Error, Result};
 use crate::format::{Backup, SavedGroup, SavedTopic};
-use crate::host::Host;
+use crate::host::HostExt;
 use crate::restore::{OBJECT_MEBIBYTES, new_topic, register};
 use crate::writer::{POLL_INTERVAL, WARNING_INTERVAL, interval};
 use crate::{groups, point};

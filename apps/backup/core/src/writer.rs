@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::keys::KeyRing;
+use millrace_host::Host;
 use millrace_metadata::config::REMOTE_BACKUP_INTERVAL_MS;
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
@@ -22,7 +23,6 @@ use crate::backup_folder::{self, BackupFolder, PointKind};
 use crate::error::{Error, Result};
 use crate::format::Backup;
 use crate::groups::{self, Groups};
-use crate::host::Host;
 
 /// The time between two looks at the metadata.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<LastBackup
             backup_folder::read(host, newest).await?.unwrap_or_default().groups.into_iter().chain(groups).collect();
     }
     let credentials = image.security().credentials().cloned().collect();
-    let keys = host.keys().map(|(keys, _)| keys);
+    let keys = host.keys();
     let values = (Backup::of(image, groups), credentials, keys);
     if written.as_ref().is_none_or(|(path, earlier)| paths.last() != Some(path) || *earlier != values) {
         let taken_at = host.now().wall;

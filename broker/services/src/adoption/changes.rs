@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::SCHEMAS;
-use millrace_mirror::host::LocalCluster;
 use millrace_mirror::plan::{self, Selection};
 use millrace_mirror::promotion::{self, Dropped, PromotionOrder};
 use millrace_mirror::readiness::{self, Condition};
@@ -76,7 +75,7 @@ async fn detached<T: 'static>(
 /// Checks the addresses, and returns the link's name, its pattern, and that of the topics to leave out.
 fn complete(caller: &Caller, wanted: &NewLink) -> Result<[String; 3], ServiceError> {
     plan::check_addresses(&wanted.addresses)?;
-    let image = caller.image();
+    let image = caller.host.image();
     let known = image
         .link()
         .map_or(["source", ".*", ""], |link| [&link.name, &link.pattern, &link.exclude].map(String::as_str));
@@ -174,7 +173,7 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
         }
         let change = async move |caller: &Caller| {
             let chosen = (!all).then_some(&topics[..]);
-            let before = caller.image();
+            let before = caller.host.image();
             let (done, manner) = if accept_loss {
                 (promotion::force(caller, timing, chosen).await, "accepting a loss")
             } else {
@@ -188,7 +187,7 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
                 (done, if fence { "with a fence and a check" } else { "with a check" })
             };
             // An order holds although the wait for its cuts may have failed.
-            let after = caller.image();
+            let after = caller.host.image();
             let named = topics.iter().filter_map(|name| before.topic(name));
             let mirrors = named.chain(before.topics().filter(|_| all)).filter(|topic| topic.is_mirror());
             let ordered = mirrors.filter_map(|topic| after.topic_by_id(topic.id)).filter(|topic| !topic.is_mirror());

@@ -6,14 +6,13 @@ use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_host::Brokers;
 use millrace_mirror::error::Error;
-use millrace_mirror::host::LocalCluster;
 
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
 
 /// Connects to the source of the link.
 pub(super) fn source(caller: &Caller) -> Result<Box<dyn Brokers>, ServiceError> {
-    let image = caller.image();
+    let image = caller.host.image();
     let link = image.link().ok_or(Error::NoLink)?;
     connect(caller, &link.addresses, Some(&link.cluster_id))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_host::ClusterAccess;
 use millrace_metadata::adoption::Link;
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor::{self, Findings};
@@ -23,19 +24,21 @@ use crate::caller::Caller;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// No ACL applies here, so the route must have checked its user.
-impl LocalCluster for Caller {
+impl ClusterAccess for Caller {
     fn image(&self) -> Arc<Image> {
         self.node.directory.image()
     }
 
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
         self.host.submit(command)
     }
 
     fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
         self.host.call(call)
     }
+}
 
+impl LocalCluster for Caller {
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         Box::pin(async { gather(self, AdoptionQuery::default()).await.reports })
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_host::Pool;
 use millrace_metadata::adoption::Link;
 use millrace_metadata::{Image, Topic};
 use millrace_mirror::executor::Findings;
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use super::progress::Mirror;
 use crate::caller::{Caller, Question};
 use crate::error::ServiceError;
-use crate::host::Pool;
 use crate::questions::{from_json, to_json};
 
 const KIND: &str = "adoption";

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, join_all};
-use millrace_mirror::host::LocalCluster;
 use millrace_mirror::job::Kind;
 use millrace_types::BrokerId;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
@@ -91,7 +90,7 @@ pub(super) async fn is_returning(caller: &Caller) -> bool {
 
 async fn list(caller: &Caller) -> Vec<AdoptionJob> {
     let ask = async |id| from_json::<Vec<AdoptionJob>>(&caller.question_within(id, LIST, Bytes::new(), TIMEOUT).await?);
-    let answers = join_all(caller.image().brokers().keys().copied().map(&ask)).await;
+    let answers = join_all(caller.host.image().brokers().keys().copied().map(&ask)).await;
     let mut jobs: Vec<_> = answers.into_iter().flatten().flatten().collect();
     jobs.sort_by_key(|job| Reverse(job.started_at));
     jobs
@@ -108,7 +107,7 @@ async fn start(
     }
     let conditions = conditions(waive.iter().map(String::as_str))?;
     let waived: Vec<String> = conditions.iter().map(|one| one.name().to_owned()).collect();
-    let image = caller.image();
+    let image = caller.host.image();
     let work = if kind == JobKind::Verify { Kind::Verify } else { Kind::Return };
     let chosen = work.topics(&image, (!all).then_some(&topics[..]))?;
     let others = list(caller).await;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_host::{Brokers, EARLIEST, FetchLimits, LATEST, LeaderClient, Read, RetryBudget};
+use millrace_host::{Brokers, EARLIEST, FetchLimits, LATEST, LeaderClient, Pool, Read, RetryBudget};
 use millrace_metadata::SCHEMAS;
 use millrace_mirror::source;
 use millrace_protocol::legacy::upgrade;
@@ -14,7 +14,6 @@ use tokio::sync::Mutex;
 use crate::caller::Caller;
 use crate::caller_client::CallerClient;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::Pool;
 use crate::schema_pages::{self, PAGE_BYTES, max_bytes};
 
 /// The time after which the plan says that it has not checked all.

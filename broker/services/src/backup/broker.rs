@@ -1,28 +1,14 @@
-//! Gives the jobs of `apps/backup/core/` this broker, and finds the points that users name.
+//! Runs the jobs of `apps/backup/core/`, and finds the points that users name.
 
-use std::any::Any;
-use std::sync::Arc;
-use std::time::Duration;
-
-use futures_util::future::LocalBoxFuture;
-use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_backup::restore::{Step, StepResult};
-use millrace_backup::{Backup, BackupFolder, Error, Work, find_point, point, taken_at};
-use millrace_client::ClientError;
-use millrace_client::core::raw::Target;
-use millrace_cluster::Directory;
-use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_cluster::keys::KeyRing;
-use millrace_host::{Brokers, Clock};
-use millrace_metadata::{Command, CommandResult};
-use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
-use millrace_types::{ErrorCode, Now, Timestamp};
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use millrace_backup::{Backup, BackupFolder, Error, find_point, point, taken_at};
+use millrace_host::Host;
+use millrace_tier::{Failure, StoreError};
+use millrace_types::{ErrorCode, Timestamp};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::caller::Caller;
-use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::host::Pool;
 
 /// The most requests that read points at a time. The limit of open requests bounds those that wait.
 const MAX_READERS: usize = 2;
@@ -43,6 +29,10 @@ impl Broker {
         Self(caller.as_broker())
     }
 
+    pub(super) fn host(&self) -> &dyn Host {
+        &*self.0.host
+    }
+
     /// Waits until this request may read points, each of which has all the cluster's metadata.
     pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         self.0.state::<Readers>().0.acquire().await.ok()
@@ -51,7 +41,7 @@ impl Broker {
     /// The paths of the points, the newest last.
     pub(super) async fn points(&self) -> Result<Vec<String>, Error> {
         let image = self.0.node.directory.image();
-        if image.tiering().is_used() { BackupFolder::Points.list(self, &image).await } else { Ok(Vec::new()) }
+        if image.tiering().is_used() { BackupFolder::Points.list(self.host(), &image).await } else { Ok(Vec::new()) }
     }
 
     /// Returns the path of the point with the id, name or path `given`, or of the newest one `before` a time.
@@ -72,56 +62,7 @@ impl Broker {
 
     pub(super) async fn read(&self, path: &str) -> Result<Backup, ServiceError> {
         let _turn = self.turn().await;
-        point::read(self, path).await.map_err(refusal)
-    }
-}
-
-impl Clock for Broker {
-    fn now(&self) -> Now {
-        self.0.host.now()
-    }
-
-    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
-        self.0.host.sleep(time)
-    }
-}
-
-impl Brokers for Broker {
-    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
-        Box::pin(async move { CallerClient::new(&self.0).ask(to, request).await })
-    }
-}
-
-impl millrace_backup::Host for Broker {
-    fn directory(&self) -> &Directory {
-        &self.0.node.directory
-    }
-
-    fn is_executor(&self) -> bool {
-        millrace_node::host::is_executor(self.directory())
-    }
-
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
-        self.0.host.submit(command)
-    }
-
-    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
-        self.0.host.call(call)
-    }
-
-    fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
-        let (reply, outcome) = oneshot::channel();
-        self.0.host.store(Call::new(Lane::Control, request, |outcome| drop(reply.send(outcome))));
-        let stopping = || Err(StoreError { failure: Failure::Unavailable, cause: "it is stopping".to_owned() });
-        Box::pin(async move { outcome.await.unwrap_or_else(|_| stopping()) })
-    }
-
-    fn work(&self, work: Work) -> LocalBoxFuture<'_, Option<Box<dyn Any + Send>>> {
-        Box::pin(async { self.0.host.work(Pool::Blocking, work).await.ok() })
-    }
-
-    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
-        Some((self.0.host.keys()?, self.0.host.random()))
+        point::read(self.host(), path).await.map_err(refusal)
     }
 }
 
@@ -145,14 +86,13 @@ pub(super) fn refusal(error: Error) -> ServiceError {
 
 /// Takes the backups and the restore points.
 pub(crate) async fn run(broker: Caller) {
-    millrace_backup::run(&Broker(broker)).await;
+    millrace_backup::run(&*broker.host).await;
 }
 
 /// Takes one step of `millrace restore --from`.
 pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
     Box::pin(async move {
-        let broker = Broker::of(&caller);
         let changed = |change| caller.changed(change);
-        millrace_backup::restore::take_step(&broker, step, &changed).await.map_err(refusal)
+        millrace_backup::restore::take_step(&*caller.host, step, &changed).await.map_err(refusal)
     })
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use millrace_backup::{Backup, Error, Host};
+use millrace_backup::{Backup, Error};
 use millrace_metadata::membership::Feature;
 use millrace_tier::{EpochMark, Failure, Manifest, Name, PartitionPath, Request, Response};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::broker::{Broker, refusal};
+use super::broker::refusal;
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
 use crate::questions::{from_json, to_json};
@@ -98,7 +98,7 @@ async fn compare(
 
 /// The epochs in the manifest at `path`, or none if it is gone or corrupt.
 async fn saved_epochs(caller: &Caller, path: String) -> Result<Vec<EpochMark>, ServiceError> {
-    let outcome = Broker::of(caller).store(Request::Get(path, None)).await;
+    let outcome = caller.host.store(Request::Get(path, None)).await;
     match outcome {
         Ok(Response::Bytes(bytes)) => Ok(Manifest::decode(&bytes).unwrap_or_default().epochs),
         Err(error) if error.failure != Failure::NotFound => Err(refusal(Error::Store(error))),

@@ -202,7 +202,7 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
             await_until(Instant::ZERO);
         } else if let Some(PointOrder { since, name }) = order {
             await_until(caller.host.instant().after(ORDER_WAIT));
-            match point::request(&broker, since.unwrap_or(now).min(now), name.as_deref()).await {
+            match point::request(broker.host(), since.unwrap_or(now).min(now), name.as_deref()).await {
                 Err(Error::Interrupted(cause)) => problem = Some(cause),
                 result => result.map_err(refusal)?,
             }
@@ -260,7 +260,7 @@ pub fn delete_point(caller: Caller, given: String) -> Reply<'static, RestorePoin
     Box::pin(async move {
         let broker = Broker::of(&caller);
         let path = broker.find(Some(&given), None).await?;
-        point::delete(&broker, &path).await.map_err(refusal)?;
+        point::delete(broker.host(), &path).await.map_err(refusal)?;
         caller.changed(format!("deleted the restore point {path}"));
         Ok(RestorePoint::of(&path, &caller.node.directory.image()))
     })
@@ -290,12 +290,12 @@ async fn erase_here(caller: &Caller, topic: &str) -> Result<Erasure, ServiceErro
     if !image.tiering().is_used() {
         return Ok(Erasure { points: Some(0), exists });
     }
-    let mut points = point::erase(&broker, topic).map_err(refusal)?;
+    let mut points = point::erase(broker.host(), topic).map_err(refusal)?;
     // The erasure goes on if the sender leaves.
     caller.changed(format!("asked to erase topic {topic} from all restore points"));
     while points.is_none() && caller.host.instant() < until {
         caller.host.sleep(ERASE_POLL).await;
-        points = point::erase(&broker, topic).map_err(refusal)?;
+        points = point::erase(broker.host(), topic).map_err(refusal)?;
     }
     Ok(Erasure { points, exists })
 }

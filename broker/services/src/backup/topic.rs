@@ -110,7 +110,7 @@ async fn check_jobs(caller: &Caller, broker: &Broker, order: &Order) -> Result<(
         return Ok(());
     }
     let turn = broker.turn().await;
-    let preview = undo::order(broker, &Order { dry_run: true, ..order.clone() }).await.map_err(refusal)?;
+    let preview = undo::order(broker.host(), &Order { dry_run: true, ..order.clone() }).await.map_err(refusal)?;
     drop(turn);
     let is_own =
         broker.read(&preview.point).await?.topics.iter().any(|it| it.name == order.topic && is_same(topic, it));
@@ -171,7 +171,7 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
         }
         let _turn = broker.turn().await;
         let Preview { point, taken_at, partitions, mut groups, expired } =
-            undo::order(&broker, &order).await.map_err(refusal)?;
+            undo::order(broker.host(), &order).await.map_err(refusal)?;
         let Order { topic, name, .. } = order;
         let epoch = caller.node.directory.image().epoch();
         if !dry_run {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_host::Pool;
 use millrace_metadata::Image;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, TopicId};
@@ -18,7 +19,6 @@ use millrace_types::{BrokerId, TopicId};
 use super::state::{History, Sample, Samples};
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
-use crate::host::Pool;
 use crate::lag::coordinators::TIMEOUT;
 use crate::lag::positions::Lag;
 use crate::missing::Missing;

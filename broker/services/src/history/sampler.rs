@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, join3};
+use millrace_host::Pool;
 use millrace_metadata::TRANSACTION_STATE;
 use millrace_types::acl::ResourceType;
 use millrace_types::{BrokerId, Instant, TopicId};
@@ -26,7 +27,6 @@ use super::tables::Subject;
 use super::traffic::{Counts, Traffic};
 use crate::caller::Caller;
 use crate::error::Reply;
-use crate::host::Pool;
 use crate::lag::sample::GroupLag;
 use crate::lag::{self, coordinators, positions};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use millrace_host::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST, Pool};
 use millrace_metadata::membership::Feature;
 use millrace_node::remote::{BothTiers, Downloads};
 use millrace_types::acl::{Operation, ResourceType};
@@ -21,7 +21,6 @@ use super::coordinators::TIMEOUT;
 use super::unread::{Found, PartitionLog, ReadRemote, UnreadCache};
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
-use crate::host::Pool;
 use crate::offsets::{Partitions, offsets};
 use crate::questions::{from_json, to_json};
 
@@ -196,7 +195,11 @@ where
             let answer: Answer<F> = asked.iter().map(one).collect();
             // The downloads begin here, since the asker may give up during the round.
             if downloads.awaited.is_some() {
-                user.node.remote.calls(user.host.instant()).into_iter().for_each(|call| user.host.store(call));
+                user.node
+                    .remote
+                    .calls(user.host.instant())
+                    .into_iter()
+                    .for_each(|call| user.host.start_store_call(call));
             }
             (to_json(&answer), downloads, findings)
         };

@@ -14,7 +14,6 @@ use super::refusal::Refusal;
 use super::rights::owner;
 use super::worker::Worker;
 use crate::caller::Caller;
-use crate::host;
 use crate::schema_pages::max_bytes;
 
 #[derive(Default)]
@@ -36,7 +35,7 @@ pub(super) async fn count(caller: &Caller, worker: Worker<'_>) -> Result<(), Ref
         let mut charges = broker.state::<Mutex<Charges>>().lock();
         charges.update(&broker, &view());
     };
-    Ok(caller.host.work(host::Pool::Blocking, job).await?)
+    Ok(caller.host.work(millrace_host::Pool::Blocking, job).await?)
 }
 
 impl Charges {

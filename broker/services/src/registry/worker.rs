@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use millrace_host::Pool;
 use millrace_schemas::registry::{Registry, RegistryError, View};
 use millrace_types::{LeaderEpoch, TopicId};
 use tokio::sync::Mutex;
@@ -14,7 +15,6 @@ use tokio::sync::Mutex;
 use super::refusal::Refusal;
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::Pool;
 use crate::schema_pages::max_bytes;
 use crate::turns::Turns;
 

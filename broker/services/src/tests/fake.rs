@@ -13,18 +13,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
-use millrace_host::Brokers;
-use millrace_metadata::{Command, CommandResult};
+use millrace_host::{Brokers, Clock, ClusterAccess, Host, Job, Pool};
+use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::report::Report;
 use millrace_node::audit::AuditEvent;
 use millrace_storage::{Disk, FaultPlan, SimDisk};
+use millrace_tier::{Outcome, Request};
 use millrace_types::{BrokerId, DirectoryId, Instant, Now};
 use parking_lot::Mutex;
 
+use crate::caller_client::ask_as_broker;
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::host::{Host, Job, Pool, RequestContext, Task};
+use crate::host::{RequestContext, ServiceHost, Task};
 
 thread_local! {
     static TASKS: RefCell<Vec<LocalBoxFuture<'static, ()>>> = RefCell::default();
@@ -69,11 +75,64 @@ impl Fake {
     }
 }
 
-impl Host for Fake {
+impl Clock for Fake {
     fn now(&self) -> Now {
         Now { instant: self.instant(), wall: 1_800_000_000_000 + self.instant().as_micros() as i64 / 1_000 }
     }
 
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        let end = self.instant().after(time);
+        Box::pin(poll_fn(move |_| if self.instant() >= end { Poll::Ready(()) } else { Poll::Pending }))
+    }
+}
+
+impl Brokers for Fake {
+    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        ask_as_broker(self, BrokerId(1), to, request)
+    }
+}
+
+impl ClusterAccess for Fake {
+    fn image(&self) -> Arc<Image> {
+        panic!("no test expects this call")
+    }
+
+    fn submit(&self, _: Command) -> LocalBoxFuture<'_, CommandResult> {
+        panic!("no test expects this call")
+    }
+
+    fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        panic!("no test expects this call")
+    }
+}
+
+impl Host for Fake {
+    fn directory(&self) -> &Directory {
+        panic!("no test expects this call")
+    }
+
+    fn is_executor(&self) -> bool {
+        panic!("no test expects this call")
+    }
+
+    fn store(&self, _: Request) -> LocalBoxFuture<'_, Outcome> {
+        panic!("no test expects this call")
+    }
+
+    fn execute(&self, _: Pool, job: Job) {
+        job();
+    }
+
+    fn keys(&self) -> Option<Arc<KeyRing>> {
+        None
+    }
+
+    fn random(&self) -> [u8; 24] {
+        [0; 24]
+    }
+}
+
+impl ServiceHost for Fake {
     fn clock_doubt(&self) -> i64 {
         self.clock_doubt.load(Relaxed)
     }
@@ -82,25 +141,12 @@ impl Host for Fake {
         Instant::from_micros(self.micros.load(Relaxed))
     }
 
-    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
-        let end = self.instant().after(time);
-        Box::pin(poll_fn(move |_| if self.instant() >= end { Poll::Ready(()) } else { Poll::Pending }))
-    }
-
-    fn random(&self) -> [u8; 24] {
-        [0; 24]
-    }
-
     fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
         TASKS.with_borrow_mut(|tasks| tasks.push(task));
     }
 
     fn spawn_apart(&self, _: &str, _: Task) -> Result<Box<dyn Any + Send>, ServiceError> {
         panic!("no test expects this call")
-    }
-
-    fn execute(&self, _: Pool, job: Job) {
-        job();
     }
 
     fn request<'a>(&'a self, request_context: RequestContext<'a>, _: Bytes) -> Reply<'a, Bytes> {
@@ -112,14 +158,6 @@ impl Host for Fake {
         self.hang(request_context)
     }
 
-    fn submit(&self, _: Command) -> LocalBoxFuture<'_, CommandResult> {
-        panic!("no test expects this call")
-    }
-
-    fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
-        panic!("no test expects this call")
-    }
-
     fn connect(&self, _: &[String], _: Option<&str>) -> Result<Box<dyn Brokers>, String> {
         panic!("no test expects this call")
     }
@@ -128,15 +166,11 @@ impl Host for Fake {
         self.disk.clone()
     }
 
-    fn store(&self, _: millrace_tier::Call) {
+    fn start_store_call(&self, _: millrace_tier::Call) {
         panic!("no test expects this call")
     }
 
     fn audit(&self, _: AuditEvent) {}
-
-    fn keys(&self) -> Option<Arc<KeyRing>> {
-        None
-    }
 
     fn is_ready(&self) -> bool {
         true

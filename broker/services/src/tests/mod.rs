@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::Hint;
+use millrace_host::Clock;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand};
 use millrace_metadata::{
@@ -21,7 +22,7 @@ use serde_json::{Value, json};
 
 use self::fake::{Fake, directory};
 use crate::caller::{Caller, Options};
-use crate::host::Host;
+use crate::host::ServiceHost;
 use crate::{background, history, records, registry, verdict};
 
 /// Starts with the topics `t` and `_schemas`. Brokers 2 and 3 are down, and no partition has a leader.

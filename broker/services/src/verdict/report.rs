@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use millrace_cluster::concern::Concern;
 use millrace_cluster::{Directory, Leader};
+use millrace_host::Pool;
 use millrace_metadata::config::{
     DEFAULT_MIN_INSYNC_REPLICAS, Key, LOG_CLEANUP_POLICY, LOG_FLUSH_INTERVAL_MESSAGES, LOG_RETENTION_BYTES,
     LOG_RETENTION_MS, MESSAGE_MAX_BYTES,
@@ -23,7 +24,6 @@ use super::holdings::Holdings;
 use crate::adoption::Alarms;
 use crate::caller::{Caller, Question};
 use crate::error::ServiceError;
-use crate::host::Pool;
 use crate::questions::{from_json, to_json};
 
 const KIND: &str = "health";

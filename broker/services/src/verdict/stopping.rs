@@ -17,6 +17,7 @@ use std::time::Duration;
 use millrace_cluster::Directory;
 use millrace_cluster::concern::Restart;
 use millrace_cluster::vitals::Symptom;
+use millrace_host::Pool;
 use millrace_metadata::membership::{Feature, OperationKind};
 use millrace_metadata::{Assignment, Image, Topic, awaits_witness};
 use millrace_types::acl::{Operation, ResourceType};
@@ -29,7 +30,6 @@ use super::report::Fault;
 use super::survey::{AffectedPartitions, Brokers, Problem, survey, survey_within};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::host::Pool;
 
 /// How long a drain waits for an obstacle to pass, such as an election or the start of the previous broker of a roll.
 const TIMEOUT: Duration = Duration::from_secs(8);

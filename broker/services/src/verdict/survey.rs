@@ -7,6 +7,7 @@ use std::time::Duration;
 use millrace_cluster::concern::Concern;
 use millrace_cluster::vitals::Degradation;
 use millrace_cluster::{Directory, Leader};
+use millrace_host::Pool;
 use millrace_metadata::config::AckPolicy;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Assignment, Image, Topic, awaits_witness, fatal_rack};
@@ -21,7 +22,6 @@ use crate::caller::Caller;
 use crate::degraded;
 use crate::error::ServiceError;
 use crate::explain::Health;
-use crate::host::Pool;
 use crate::status::has_majority;
 use crate::unmovable::Unmovable;
 

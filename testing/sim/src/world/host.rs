@@ -70,7 +70,7 @@ impl Host {
         answer.await
     }
 
-    pub(super) async fn submit(&self, command: Command) -> CommandResult {
+    pub(super) async fn send_command(&self, command: Command) -> CommandResult {
         match self.send(Call::Metadata(command)).await {
             Answer::Metadata(result) => result,
             other => CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, format!("{other:?}"))),

@@ -158,7 +158,7 @@ async fn finalize(handle: &Handle) {
     };
     while !handle.with(move |world| world.brokers.iter().all(is_known)).await {
         let command = Command::Membership(MembershipCommand::Finalize);
-        host::run(handle, async move |host: &Host| Ok::<_, String>(host.submit(command).await)).await;
+        host::run(handle, async move |host: &Host| Ok::<_, String>(host.send_command(command).await)).await;
         handle.sleep(5 * POLL).await;
     }
     handle.act(|world| {

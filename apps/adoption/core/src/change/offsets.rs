@@ -52,7 +52,7 @@ pub(crate) async fn import(
     if imports.peek().is_some()
         && here.image().topic(CONSUMER_OFFSETS).is_none()
         && let CommandResult::Failed(error) =
-            here.command(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }).await
+            here.submit(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }).await
     {
         return vec![Err(error.into())];
     }

@@ -14,7 +14,7 @@ pub(super) const ITEMS_PER_COMMAND: usize = 500;
 
 /// Runs a command. [`Error::Refused`] names the refused items; the others have taken effect.
 pub(crate) async fn propose(here: &dyn LocalCluster, command: AdoptionCommand) -> Result<()> {
-    match here.command(Command::Adoption(command)).await {
+    match here.submit(Command::Adoption(command)).await {
         CommandResult::Failed(error) => Err(error.into()),
         CommandResult::Adoption(refused) if !refused.is_empty() => {
             Err(Error::Refused(refused.iter().map(|(item, error)| format!("{item}: {}", error.message)).collect()))

@@ -125,7 +125,7 @@ async fn set(here: &dyn LocalCluster, id: &str, mirror: &str, theirs: &Values, i
         }
     }
     if check(&image, id, &wanted).map_err(|error| Error::refused(format!("group {id}: {}", error.message)))? {
-        outcome(here.command(command(id, &wanted)).await)?;
+        outcome(here.submit(command(id, &wanted)).await)?;
     }
     if refused.is_empty() { Ok(()) } else { Err(Error::Refused(refused)) }
 }

@@ -18,7 +18,7 @@ use crate::timing::Timing;
 pub(crate) async fn start_coordinators(here: &dyn LocalCluster) -> Result<()> {
     if here.image().topic(TRANSACTION_STATE).is_none_or(|topic| !topic.settings.compact)
         && let CommandResult::Failed(error) =
-            here.command(Command::EnsureInternalTopic { name: TRANSACTION_STATE.to_owned() }).await
+            here.submit(Command::EnsureInternalTopic { name: TRANSACTION_STATE.to_owned() }).await
     {
         return Err(error.into());
     }

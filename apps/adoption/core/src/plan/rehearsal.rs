@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::Import;
 use millrace_coordinator::record::FRAME_BYTES;
-use millrace_host::{Brokers, Clock, RetryBudget, together};
+use millrace_host::{Brokers, Clock, ClusterAccess, RetryBudget, together};
 use millrace_metadata::adoption::{AdoptionCommand, Link};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, ItemError, TopicIds, apply};
 use millrace_types::{BrokerId, ErrorCode, Now};
@@ -48,7 +48,7 @@ pub(super) async fn look(
 /// Names the groups whose offsets do not fit into a record, or the reason why there is no topic for them.
 async fn oversized(copy: &Rehearsal<'_>, groups: &[&Group]) -> Vec<Error> {
     if let CommandResult::Failed(error) =
-        copy.command(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }).await
+        copy.submit(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }).await
     {
         return vec![error.into()];
     }
@@ -100,12 +100,12 @@ impl Clock for Rehearsal<'_> {
     }
 }
 
-impl LocalCluster for Rehearsal<'_> {
+impl ClusterAccess for Rehearsal<'_> {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }
 
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
         Box::pin(async move {
             // A large source takes many commands, between which the thread has other work.
             self.sleep(Duration::ZERO).await;
@@ -122,7 +122,9 @@ impl LocalCluster for Rehearsal<'_> {
     fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
         Box::pin(std::future::ready(call.without_receiver()))
     }
+}
 
+impl LocalCluster for Rehearsal<'_> {
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         self.real.reports()
     }

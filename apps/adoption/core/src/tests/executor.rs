@@ -2,11 +2,11 @@
 
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_fake::TopicAcl;
+use millrace_host::ClusterAccess;
 use millrace_protocol::{BatchBuilder, Codec};
 
 use super::world::World;
 use crate::executor::Stray;
-use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::plan::{check_addresses, plan, start};
 use crate::promotion::force;

@@ -12,11 +12,10 @@ use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_fake::TopicAcl;
-use millrace_host::{Brokers, text};
+use millrace_host::{Brokers, ClusterAccess, text};
 use millrace_types::ErrorCode;
 
 use super::world::World;
-use crate::host::LocalCluster;
 use crate::plan::plan;
 use crate::promotion::{PromotionOrder, promote};
 use crate::timing::Timing;

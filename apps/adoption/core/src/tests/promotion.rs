@@ -2,7 +2,7 @@
 
 use futures_util::future::join;
 use millrace_fake::TopicAcl::{AllowAll, DenyWrite};
-use millrace_host::Clock;
+use millrace_host::{Clock, ClusterAccess};
 use millrace_metadata::adoption::{AdoptionCommand, Returned, Stop};
 use millrace_metadata::{Command, CreateTopics, NewTopic};
 use millrace_types::TopicPartition;
@@ -10,7 +10,6 @@ use millrace_types::TopicPartition;
 use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
-use crate::host::LocalCluster;
 use crate::promotion::{Dropped, PromotionOrder, force, promote, recopy};
 use crate::timing::Timing;
 
@@ -118,7 +117,7 @@ fn a_returned_topic_is_not_promoted_again() {
 fn a_name_that_exists_here_fails_the_promotion_of_all_topics() {
     let world = World::new();
     let topics = vec![NewTopic::with_defaults("out")];
-    drop(world.command(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
+    drop(world.submit(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
     world.copied.borrow_mut().remove("out");
     world.run(async {
         let error =

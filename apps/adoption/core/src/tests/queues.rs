@@ -12,11 +12,10 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
 use kafka_protocol::messages::{DescribeShareGroupOffsetsResponse, RequestKind, ResponseKind};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
-use millrace_host::{Brokers, text};
+use millrace_host::{Brokers, ClusterAccess, text};
 use millrace_types::ErrorCode;
 
 use super::world::World;
-use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::promotion::{PromotionOrder, promote};
 use crate::timing::Timing;

@@ -3,7 +3,7 @@
 use futures_util::future::join;
 use kafka_protocol::messages::RequestKind;
 use millrace_fake::TopicAcl::{AllowAll, DenyWrite};
-use millrace_host::Clock;
+use millrace_host::{Clock, ClusterAccess};
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, Promotion, ReturnStage, Returned, Stop};
 use millrace_metadata::{Command, DeleteTopics, TopicRef};
 use millrace_protocol::{BatchBuilder, Codec};
@@ -15,7 +15,6 @@ use crate::change::propose;
 use crate::change::security::{fence_acl, would_lock_out};
 use crate::error::Result;
 use crate::executor::Findings;
-use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::plan::{Selection, plan, start};
 use crate::promotion::{Promoted, PromotionOrder, end, force, promote};
@@ -65,7 +64,7 @@ fn each_condition_stops_a_promotion_until_it_alone_is_waived() {
             "t has retention.ms=x",
         ),
         (Condition::Stopped, |world| world.kafka.borrow_mut().delete("out"), "out (the source has deleted it"),
-        (Condition::Gaps, |world| drop(world.command(gap(world))), "t-0 lacks offsets 3 to 5"),
+        (Condition::Gaps, |world| drop(world.submit(gap(world))), "t-0 lacks offsets 3 to 5"),
         (
             Condition::Fence,
             |world| world.kafka.borrow_mut().configure(&[("sasl.enabled.mechanisms", "AWS_MSK_IAM")]),
@@ -142,7 +141,7 @@ fn a_forced_promotion_names_the_age_of_the_offsets_and_the_gaps() {
         world.kafka.borrow_mut().meanwhile =
             Some(|kafka, _| kafka.fault = Some((kafka.asked + 1, millrace_fake::Fault::ResponseLost)));
         world.pass(30).await;
-        world.command(gap(&world)).await;
+        world.submit(gap(&world)).await;
         let unmet = force(&world, Timing::default(), None).await.unwrap().unmet;
         assert_names(&unmet, Condition::Offsets, Effect::Noted, "the last 32 s");
         assert_names(&unmet, Condition::Gaps, Effect::Noted, "offsets 3 to 5");
@@ -336,7 +335,7 @@ fn the_end_names_new_topics_an_unfinished_return_and_the_fence_of_a_deleted_topi
     world.run(async {
         promote_all(&world, true, &[]).await.unwrap();
         let topics = vec![TopicRef::Name("out".into())];
-        world.command(Command::DeleteTopics(DeleteTopics { topics })).await;
+        world.submit(Command::DeleteTopics(DeleteTopics { topics })).await;
         let note = Returned { upto: 4, source_end: 10, ..Returned::default() };
         propose(&world, AdoptionCommand::Returned(vec![(partition(&world, "t"), note)])).await.unwrap();
         write(&world, "t");

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{DescribeProducersResponse, RequestKind, ResponseK
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_fake::TopicAcl;
-use millrace_host::Brokers;
+use millrace_host::{Brokers, ClusterAccess};
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, ReturnStage, Stop};
 use millrace_types::TopicPartition;
 
@@ -18,7 +18,6 @@ use crate::change::scope::Scope;
 use crate::change::security::follow_acls;
 use crate::error::Error;
 use crate::fence::{lift_fence, refence};
-use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::promotion::{PromotionOrder, force, promote, recopy, review};
 use crate::readiness::Condition;

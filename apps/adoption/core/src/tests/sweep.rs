@@ -1,12 +1,12 @@
 //! The removal of imports that the source no longer has.
 
 use millrace_fake::Kafka;
+use millrace_host::ClusterAccess;
 use millrace_metadata::adoption::{AdoptionCommand, Stop};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::world::World;
 use crate::change::propose;
-use crate::host::LocalCluster;
 use crate::promotion::{PromotionOrder, force, promote};
 use crate::timing::Timing;
 

@@ -8,16 +8,16 @@ use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::transaction::{IdImport, TransactionImport};
-use millrace_host::{Brokers, text};
+use millrace_host::{Brokers, ClusterAccess, text};
 use millrace_metadata::adoption::Carried;
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_protocol::{BatchBuilder, Codec};
 
 use super::world::World;
-use crate::host::LocalCluster;
 use crate::plan::plan;
 use crate::promotion::{PromotionOrder, end, force, promote};
-use crate::readiness::Condition::{self, LostTransactions, OpenTransactions};
+use crate::readiness::Condition;
+use crate::readiness::Condition::{LostTransactions, OpenTransactions};
 use crate::timing::Timing;
 
 /// Answers an import by the names of its ids. The id `lost` must fence its producer.

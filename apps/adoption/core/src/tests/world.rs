@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{HeldImports, Import, ImportResult};
-use millrace_host::{Brokers, Clock};
+use millrace_host::{Brokers, Clock, ClusterAccess};
 use millrace_metadata::adoption::Adopted;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
@@ -122,12 +122,12 @@ impl Clock for World {
     }
 }
 
-impl LocalCluster for World {
+impl ClusterAccess for World {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }
 
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
         let planned = plan(&self.image(), &mut self.ids.borrow_mut(), command);
         planned.entry.inspect(|entry| apply(Arc::make_mut(&mut self.image.borrow_mut()), entry).unwrap());
         Box::pin(std::future::ready(planned.result))
@@ -152,7 +152,9 @@ impl LocalCluster for World {
         }
         Box::pin(std::future::ready(self.import_answer.borrow().clone()))
     }
+}
 
+impl LocalCluster for World {
     fn fence_lock(&self) -> &FenceLock {
         &self.fence_lock
     }

@@ -20,6 +20,7 @@ mod promises;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use millrace_host::Host;
 use millrace_metadata::Image;
 use millrace_metadata::config::REMOTE_BACKUP_RETENTION_MS;
 use millrace_metadata::tiering::cluster_folder;
@@ -31,7 +32,7 @@ use super::promise::is_promised;
 use crate::backup_folder::{self, BackupFolder, OBJECTS_KEPT, PointKind, list_surely, owner, taken_at};
 use crate::error::{Error, Result};
 use crate::format::Backup;
-use crate::host::Host;
+use crate::host::HostExt;
 use crate::restore::{RESTORES, Restore};
 
 /// So many of the newest points are not thinned. Of the others, one stays in each of `SLOTS` parts of the retention.

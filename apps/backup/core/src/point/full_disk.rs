@@ -1,6 +1,7 @@
 //! Gives restore points up whose deleted records fill the broker's own disk (rule B23). The remedies for a full disk
 //! would otherwise free nothing for a day.
 
+use millrace_host::Host;
 use millrace_metadata::Image;
 use millrace_metadata::config::{LOG_DIR, REMOTE_STORE_URL};
 use millrace_tier::Name;
@@ -10,7 +11,6 @@ use millrace_types::{LeaderEpoch, Offset};
 use super::catalog::Catalog;
 use super::leaders::{self, Part};
 use crate::error::Result;
-use crate::host::Host;
 
 /// Whether the store is in the broker's data directory.
 #[must_use]

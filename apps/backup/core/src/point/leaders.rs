@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_host::Host;
 use millrace_metadata::Topic;
 use millrace_tier::point::{Extent, PointAnswer, PointCall};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::format::LeftOut;
-use crate::host::Host;
 
 /// The most calls in flight.
 const MAX_IN_FLIGHT: usize = 1_024;

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_host::RetryBudget;
+use millrace_host::{Host, RetryBudget};
 use millrace_metadata::{CONSUMER_OFFSETS, Image, SCHEMAS, TRANSACTION_STATE};
 use millrace_mutation::mutation;
 use millrace_tier::point::{Extent, PausedCoordinator, PointAnswer, PointCall};
@@ -24,7 +24,7 @@ use super::schedule::lacks_folder;
 use super::survey::Survey;
 use crate::error::{Error, Result};
 use crate::groups::{self, Groups};
-use crate::host::Host;
+use crate::host::HostExt;
 
 /// The state of the cluster at a point.
 pub(super) struct ClusterSnapshot {

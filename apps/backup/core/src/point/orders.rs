@@ -1,5 +1,6 @@
 //! The commands that take, read, delete and erase points. Those that change them belong on the executor.
 
+use millrace_host::Host;
 use millrace_metadata::Broker;
 use millrace_metadata::membership::Feature;
 use millrace_tier::Request;
@@ -10,7 +11,7 @@ use super::schedule::{add_folders, follow_setting};
 use crate::backup_folder::{self, BackupFolder, PointKind};
 use crate::error::{Error, Result};
 use crate::format::Backup;
-use crate::host::Host;
+use crate::host::HostExt;
 use crate::writer::RETRY_DELAY;
 
 /// The most named points, and the longest name.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use millrace_host::Host;
 use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_mutation::mutation;
@@ -20,7 +21,7 @@ use super::survey::{PARTITION_TIMEOUT, Survey, has_undo};
 use crate::backup_folder::{self, BackupFolder, PointKind, taken_at};
 use crate::error::{Error, Result};
 use crate::format::{Backup, LeftOut, SavedEnd};
-use crate::host::Host;
+use crate::host::HostExt;
 use crate::writer::interval;
 
 /// The longest time in milliseconds between two searches for lost objects (rule B28).

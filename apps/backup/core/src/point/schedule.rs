@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use millrace_host::Host;
 use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_BACKUP_ALL_ENABLE, REMOTE_STORAGE_ENABLE, derived};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::tiering::StoreReport;
@@ -18,7 +19,7 @@ use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId, TopicPart
 use super::full_disk::{is_store_full, is_store_local, make_room};
 use super::publish::PointWriter;
 use crate::error::{Error, Result};
-use crate::host::Host;
+use crate::host::HostExt;
 use crate::writer::{POLL_INTERVAL, RETRY_DELAY, WARNING_INTERVAL, interval};
 
 /// A point uploads from every busy partition. So after a new topic, a large cluster waits this much longer for each.

@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use millrace_host::Host;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, is_internal};
 use millrace_mutation::mutation;
@@ -24,7 +25,6 @@ use millrace_types::{Instant, Offset, TopicId, TopicPartition};
 
 use super::leaders::{self, Part, call_all};
 use crate::error::Result;
-use crate::host::Host;
 
 /// A point waits this long for a sick partition, and then leaves it out.
 pub(super) const PARTITION_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,6 +1,5 @@
 //! The schedule of restore points, on one broker with virtual time and a store in memory.
 
-use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::{poll_fn, ready};
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
 use millrace_cluster::leaders::Hint;
-use millrace_host::{Brokers, Clock};
+use millrace_host::{Brokers, Clock, ClusterAccess, Host, Job, Pool};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
 use millrace_metadata::{
@@ -29,7 +28,6 @@ use millrace_types::{BrokerId, DirectoryId, Now, TopicPartition};
 
 use crate::backup_folder::taken_at;
 use crate::format::Backup;
-use crate::host::{Host, Work};
 use crate::writer::{POLL_INTERVAL, interval};
 
 const ME: BrokerId = BrokerId(1);
@@ -113,16 +111,12 @@ impl Brokers for World {
     }
 }
 
-impl Host for World {
-    fn directory(&self) -> &Directory {
-        &self.directory
+impl ClusterAccess for World {
+    fn image(&self) -> Arc<Image> {
+        self.directory.image()
     }
 
-    fn is_executor(&self) -> bool {
-        true
-    }
-
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
         let planned = plan(&self.directory.image(), &mut TopicIds::new(2), command);
         assert!(planned.entry.is_none(), "{planned:?}");
         Box::pin(ready(planned.result))
@@ -132,18 +126,32 @@ impl Host for World {
         let empty = Extent { broker: ME, epoch: 1, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
         Box::pin(ready(RoutedAnswer::Data(PointAnswer::Measured(empty).encode())))
     }
+}
+
+impl Host for World {
+    fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        true
+    }
 
     fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
         let down = StoreError { failure: Failure::Unavailable, cause: "the store is down".to_owned() };
         Box::pin(ready(if self.is_store_down.get() { Err(down) } else { self.store.borrow_mut().call(&request) }))
     }
 
-    fn work(&self, work: Work) -> LocalBoxFuture<'_, Option<Box<dyn Any + Send>>> {
-        Box::pin(ready(Some(work())))
+    fn execute(&self, _: Pool, job: Job) {
+        job();
     }
 
-    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+    fn keys(&self) -> Option<Arc<KeyRing>> {
         None
+    }
+
+    fn random(&self) -> [u8; 24] {
+        [0; 24]
     }
 }
 

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use millrace_host::Host;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::tiering::{CopySource, StoreReport, TopicCopy, cluster_folder, is_cluster_folder};
 use millrace_metadata::{Command, Image};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::source::{RESTORES, Restore};
 use crate::backup_folder::list_surely;
 use crate::error::{Error, Result};
-use crate::host::Host;
+use crate::host::HostExt;
 
 /// The most parts of one object.
 const MAX_PARTS: u8 = 64;

@@ -1,5 +1,6 @@
 //! The steps of `millrace restore --from` that only a broker can take. Each step can be repeated.
 
+use millrace_host::Host;
 use millrace_metadata::config::{REMOTE_STORAGE_ENABLE, derived};
 use millrace_metadata::membership::{Feature, MembershipCommand};
 use millrace_metadata::security::UserCredential;
@@ -15,7 +16,7 @@ use super::settings;
 use crate::backup_folder;
 use crate::error::{Error, Result};
 use crate::format::{Backup, SavedGroup, SavedTopic, retention};
-use crate::host::Host;
+use crate::host::HostExt;
 
 /// A step of a restore.
 #[derive(Debug, Serialize, Deserialize)]
@@ -221,7 +222,7 @@ async fn read(host: &dyn Host, path: &str, users: bool) -> Result<(Backup, Vec<U
 fn unseal(host: &dyn Host, backup: &Backup) -> Result<Vec<UserCredential>> {
     let advice = "no cluster key of the broker opens the users of the backup. Add the old cluster's key to \
         cluster.key.file, or use --without-users";
-    backup.unseal(host.keys().as_ref().map(|(keys, _)| &**keys)).ok_or_else(|| refuse(advice))
+    backup.unseal(host.keys().as_deref()).ok_or_else(|| refuse(advice))
 }
 
 async fn create(

@@ -18,7 +18,7 @@ use super::decoding::{Decoding, Missing};
 use super::hit::{Hit, headers};
 use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
-use crate::host::Host;
+use crate::host::ServiceHost;
 use crate::records::form::Filter;
 use crate::registry::{Decoder, Name, name_of, parts_of};
 
@@ -87,7 +87,7 @@ struct Selection<'a> {
 pub(super) struct Finder {
     topic: Arc<str>,
     goal: SearchGoal,
-    host: Arc<dyn Host>,
+    host: Arc<dyn ServiceHost>,
     partitions: BTreeMap<i32, Progress>,
     hits: BTreeMap<Rank, Hit>,
     pub(super) hit_bytes: usize,
@@ -122,7 +122,7 @@ impl Finder {
         topic: Arc<str>,
         ranges: &BTreeMap<i32, Range<Offset>>,
         goal: SearchGoal,
-        host: Arc<dyn Host>,
+        host: Arc<dyn ServiceHost>,
     ) -> Self {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_host::{Brokers, Clock as _};
+use millrace_host::{Brokers, Clock as _, ClusterAccess};
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor;
@@ -80,12 +80,12 @@ impl Host {
     }
 }
 
-impl LocalCluster for Host {
+impl ClusterAccess for Host {
     fn image(&self) -> Arc<Image> {
         self.directory.image()
     }
 
-    fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
+    fn submit(&self, command: Command) -> Boxed<'_, CommandResult> {
         self.note(format!("proposes {command:?}"));
         if let Command::Adoption(AdoptionCommand::Promote(_, kind) | AdoptionCommand::Carry { kind, .. }) = command {
             let process = self.process;
@@ -95,13 +95,15 @@ impl LocalCluster for Host {
                 world.aim_at_order(process);
             });
         }
-        Box::pin(self.submit(command))
+        Box::pin(self.send_command(command))
     }
 
     fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
         Box::pin(async { self.send(Call::Routed(call)).await.routed() })
     }
+}
 
+impl LocalCluster for Host {
     fn reports(&self) -> Boxed<'_, Reports> {
         let process = self.process;
         Box::pin(self.handle.wait(move |world, promise| {
@@ -156,7 +158,7 @@ impl Copier {
                 self.host.note(format!("copies to {partition}: {code}"));
                 self.step(Event::Copied(token, code));
             }
-            Effect::Propose(command) => drop(self.host.command(command).await),
+            Effect::Propose(command) => drop(self.host.submit(command).await),
             Effect::Warm(job) => job.run(),
         }
     }

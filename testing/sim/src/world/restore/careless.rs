@@ -186,7 +186,7 @@ impl Careless {
     }
 
     async fn submit(&self, command: Command) -> Option<()> {
-        let submit = async move |host: &Host| match host.submit(command).await {
+        let submit = async move |host: &Host| match host.send_command(command).await {
             CommandResult::Failed(error) => Err(error.message),
             _ => Ok(()),
         };

@@ -1,20 +1,19 @@
 //! Hosts the backups and the restore points on each broker, and notes the facts that each point must have.
 
-use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_backup::{Backup, Work};
+use millrace_backup::Backup;
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
-use millrace_host::{Brokers, Clock};
-use millrace_metadata::{Command, CommandResult};
+use millrace_host::{Brokers, Clock, ClusterAccess, Job, Pool};
+use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::source::cluster_without_topics;
 use millrace_node::Call;
 use millrace_tier::point::PointCall;
@@ -86,21 +85,17 @@ impl Brokers for Broker {
     }
 }
 
-impl millrace_backup::Host for Broker {
-    fn directory(&self) -> &Directory {
-        &self.host.directory
+impl ClusterAccess for Broker {
+    fn image(&self) -> Arc<Image> {
+        self.host.directory.image()
     }
 
-    fn is_executor(&self) -> bool {
-        millrace_node::host::is_executor(&self.host.directory)
-    }
-
-    fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
+    fn submit(&self, command: Command) -> Boxed<'_, CommandResult> {
         Box::pin(async {
             if let Some(longest) = self.pause {
                 self.host.handle.pause(longest).await;
             }
-            self.host.submit(command).await
+            self.host.send_command(command).await
         })
     }
 
@@ -115,6 +110,16 @@ impl millrace_backup::Host for Broker {
             }
             self.host.send(Call::Routed(call)).await.routed()
         })
+    }
+}
+
+impl millrace_host::Host for Broker {
+    fn directory(&self) -> &Directory {
+        &self.host.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        millrace_node::host::is_executor(&self.host.directory)
     }
 
     fn store(&self, request: Request) -> Boxed<'_, Outcome> {
@@ -141,12 +146,16 @@ impl millrace_backup::Host for Broker {
         })
     }
 
-    fn work(&self, work: Work) -> Boxed<'_, Option<Box<dyn Any + Send>>> {
-        Box::pin(async { Some(work()) })
+    fn execute(&self, _: Pool, job: Job) {
+        job();
     }
 
-    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+    fn keys(&self) -> Option<Arc<KeyRing>> {
         None
+    }
+
+    fn random(&self) -> [u8; 24] {
+        [0; 24]
     }
 }
 

@@ -264,7 +264,7 @@ pub(super) async fn create(handle: &Handle, name: &'static str, partitions: i32)
     };
     while handle.with(move |world| world.newest.iter().all(|image| image.topic(name).is_none())).await {
         let command = command.clone();
-        let submit = async |host: &Host| match host.submit(command).await {
+        let submit = async |host: &Host| match host.send_command(command).await {
             CommandResult::CreatedTopics(items) if items.iter().all(|(_, outcome)| outcome.is_ok()) => Ok(()),
             CommandResult::InternalTopic { .. } => Ok(()),
             other => Err(format!("{other:?}")),

@@ -3,6 +3,7 @@
 use futures_util::FutureExt;
 use kafka_protocol::messages::RequestKind;
 use millrace_fake::{Fault, TopicAcl};
+use millrace_host::ClusterAccess;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields};
 use millrace_replica::redriven::{REDRIVE_PRODUCER, REDRIVE_SEQUENCE, is_redriven};

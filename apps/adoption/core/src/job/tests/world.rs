@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, pending, ready};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_fake::Kafka;
-use millrace_host::Clock;
+use millrace_host::{Clock, ClusterAccess};
 use millrace_metadata::adoption::{AdoptionCommand, Carried, Promotion};
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
 use millrace_metadata::{Change, Command, CommandResult, Entry, Image, TopicIds, apply, plan};
@@ -120,7 +120,7 @@ impl World {
         };
         if cut.is_some() {
             let order = AdoptionCommand::Promote(vec![world.image().topic("t").unwrap().id], Promotion::Checked);
-            world.command(Command::Adoption(order)).now_or_never();
+            world.submit(Command::Adoption(order)).now_or_never();
         }
         world
     }
@@ -185,12 +185,12 @@ impl Clock for World {
     }
 }
 
-impl LocalCluster for World {
+impl ClusterAccess for World {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }
 
-    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
         let planned = plan(&self.image(), &mut TopicIds::new(1), command);
         if let Some(entry) = &planned.entry {
             apply(Arc::make_mut(&mut self.image.borrow_mut()), entry).unwrap();
@@ -201,7 +201,9 @@ impl LocalCluster for World {
     fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
         pending().boxed()
     }
+}
 
+impl LocalCluster for World {
     fn fence_lock(&self) -> &FenceLock {
         &self.fence_lock
     }
