@@ -201,7 +201,7 @@ mod tests {
         write!(stream, "{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
-        let document: serde_json::Value = serde_json::from_str(&millrace_http::openapi_document()).unwrap();
+        let document = millrace_http::routes::document(crate::apps::routes());
         let (method, target) = request.split_once(' ').unwrap();
         millrace_kit::openapi::check_against(&document, method, target, &response);
         response

@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 #[doc(hidden)]
+pub mod apps;
+#[doc(hidden)]
 pub mod dev;
 mod embedded;
 mod ports;

@@ -9,6 +9,8 @@ use millrace_server::life::start::BoundBroker;
 use millrace_server::logging::Filter;
 use millrace_server::metrics::Recorder;
 
+use crate::apps;
+
 /// A broker that serves clients.
 pub(crate) struct Started {
     pub(crate) running: RunningBroker,
@@ -42,7 +44,7 @@ pub(crate) async fn start(
     if let Some(faults) = faults {
         opened.running.shared.node.faults.get_or_init(|| faults);
     }
-    let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle())?;
+    let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle(), apps::routes())?;
     let url = |wanted: &str| urls.iter().find(|(name, _)| *name == wanted).map(|(_, url)| (*url).to_owned());
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),

@@ -21,11 +21,11 @@ use super::{kafka_route, security_advice, suggested};
 const LOOKUP_SECONDS: u64 = 5;
 
 /// The end of the error for a route that the broker lacks.
-pub(super) const OLDER_RELEASE: &str = "the broker has an older release, which lacks this command";
+pub const OLDER_RELEASE: &str = "the broker has an older release, which lacks this command";
 
 /// Flags for the cluster's address, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
-pub(super) struct AdminFlags {
+pub struct AdminFlags {
     /// Addresses of the cluster for Kafka clients, separated by commas; any live broker answers [default: admin.url or
     /// else bootstrap.servers of --client-config, or the admin interface at 127.0.0.1:9644].
     #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true, help_heading = SHARED)]
@@ -37,7 +37,7 @@ pub(super) struct AdminFlags {
     admin: Vec<String>,
     /// Print JSON, one document per line.
     #[arg(long, global = true, help_heading = SHARED)]
-    pub(super) json: bool,
+    pub json: bool,
     /// Seconds without an answer until the command gives up. An operation itself may take any time [default: 60].
     #[arg(long, value_name = "SECONDS", global = true, help_heading = SHARED)]
     #[arg(value_parser = crate::values::seconds)]
@@ -57,7 +57,7 @@ pub(super) struct AdminFlags {
 
 impl AdminFlags {
     /// The flags for the cluster and the login of a Kafka client.
-    pub(super) fn of(connect: &ConnectFlags) -> Self {
+    pub fn of(connect: &ConnectFlags) -> Self {
         let bootstrap = Some(connect.client().bootstrap.join(","));
         let timeout = connect.timeout().as_secs();
         Self {
@@ -73,17 +73,17 @@ impl AdminFlags {
     }
 
     /// How long the command waits for an answer.
-    pub(super) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.limit.or(self.timeout).unwrap_or(60))
     }
 
     /// The same flags with a timeout of at most `seconds`.
-    pub(super) fn within(&self, seconds: u64) -> Self {
+    pub fn within(&self, seconds: u64) -> Self {
         Self { timeout: None, limit: Some(self.timeout().as_secs().min(seconds)), ..self.clone() }
     }
 
     /// The same flags for a request on which a broker may `work` for so long.
-    pub(super) fn waiting_longer(&self, work: Duration) -> Self {
+    pub fn waiting_longer(&self, work: Duration) -> Self {
         Self { work, ..self.clone() }
     }
 
@@ -93,7 +93,7 @@ impl AdminFlags {
     }
 
     /// The same flags for requests that `broker` itself answers, at its Kafka address.
-    pub(super) fn at(&self, broker: i32, address: String) -> Self {
+    pub fn at(&self, broker: i32, address: String) -> Self {
         Self { broker: Some(broker), ..self.through(address) }
     }
 
@@ -113,12 +113,7 @@ impl AdminFlags {
     ///
     /// # Errors
     /// No address answers, or the broker refuses the request.
-    pub(super) fn ask<T: DeserializeOwned>(
-        &self,
-        method: &str,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<T, CliError> {
+    pub fn ask<T: DeserializeOwned>(&self, method: &str, path: &str, body: Option<&Value>) -> Result<T, CliError> {
         let settings = self.security.settings()?;
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
@@ -135,7 +130,7 @@ impl AdminFlags {
 
     /// Connects to the cluster for many requests, each with this `timeout`. Returns `None` if requests go to an admin
     /// interface.
-    pub(super) async fn connect(&self, timeout: Duration) -> Result<Option<Admin>, CliError> {
+    pub async fn connect(&self, timeout: Duration) -> Result<Option<Admin>, CliError> {
         let settings = self.security.settings()?;
         let Some(bootstrap) = self.bootstrap(settings) else { return Ok(None) };
         let config = settings.security.secure(kafka_route::config(bootstrap, timeout, Duration::ZERO));
@@ -144,12 +139,7 @@ impl AdminFlags {
     }
 
     /// Returns the address of the first admin interface that answers, with the status and the body. This blocks.
-    pub(super) fn over_http(
-        &self,
-        method: &str,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<(String, u16, Value), CliError> {
+    pub fn over_http(&self, method: &str, path: &str, body: Option<&Value>) -> Result<(String, u16, Value), CliError> {
         let mut failure = CliError::new("--admin names no address");
         let settings = self.security.settings()?;
         for url in http::addresses(&self.admin, settings) {
@@ -175,12 +165,12 @@ impl AdminFlags {
     }
 
     /// Like [`Self::ask`] with GET, for async functions.
-    pub(super) async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &str) -> Result<T, CliError> {
+    pub async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &str) -> Result<T, CliError> {
         self.send("GET", path, None).await
     }
 
     /// Like [`Self::ask`], for async functions.
-    pub(super) async fn send<T: DeserializeOwned + Send + 'static>(
+    pub async fn send<T: DeserializeOwned + Send + 'static>(
         &self,
         method: &'static str,
         path: &str,
@@ -195,12 +185,12 @@ impl AdminFlags {
 }
 
 /// Sends a request without a body over the connections of `admin`. `path` is below `/api/v1/`.
-pub(super) async fn through<T: DeserializeOwned>(admin: &Admin, method: &str, path: &str) -> Result<T, CliError> {
+pub async fn through<T: DeserializeOwned>(admin: &Admin, method: &str, path: &str) -> Result<T, CliError> {
     through_with(admin, method, path, None).await
 }
 
 /// Like [`through`], with a body.
-pub(super) async fn through_with<T: DeserializeOwned>(
+pub async fn through_with<T: DeserializeOwned>(
     admin: &Admin,
     method: &str,
     path: &str,
@@ -212,7 +202,8 @@ pub(super) async fn through_with<T: DeserializeOwned>(
     read("the cluster", status, body)
 }
 
-pub(super) fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<T, CliError> {
+/// Reads the body of a success, or turns a refusal by `address` into an error with its exit code.
+pub fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<T, CliError> {
     let (code, message) = match status {
         200..300 => match serde_json::from_value(body) {
             Ok(read) => return Ok(read),

@@ -8,7 +8,8 @@ pub(crate) fn now() -> Timestamp {
     Clock::start().now().wall
 }
 
-pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
+/// Parses a date, a time ago, or a number since 1970.
+pub fn time(text: &str) -> Result<Timestamp, String> {
     millrace_services::time::parse(text, now())
 }
 

@@ -1,25 +1,35 @@
 //! The list of the commands.
 
+use clap::{CommandFactory, Subcommand};
+
+use crate::app::{AppCommand, Apps, Place, Task};
 use crate::serve::ServeArgs;
 use crate::{
-    acl, adopt, backup, broker, check, cluster, completion, config, consume, dev, docs, explain, group, kv, lock,
-    manual, monitoring, partition, produce, queue, quota, remote, restore, schema, secure, topic, transaction, user,
+    acl, broker, check, cluster, completion, config, consume, dev, docs, explain, group, manual, monitoring, partition,
+    produce, quota, restore, secure, topic, transaction, user, watchdog,
 };
+
+/// The first of the log's commands in each part of the help.
+const FIRST_OF_TASK: [(&str, Task); 6] = [
+    ("serve", Task::Run),
+    ("topic", Task::Topics),
+    ("cluster", Task::Operate),
+    ("secure", Task::Security),
+    ("restore", Task::Recover),
+    ("completion", Task::Shell),
+];
 
 /// A partitioned, durable log that speaks the Kafka protocol.
 #[derive(Debug, clap::Parser)]
 #[command(name = "millrace", version, args_conflicts_with_subcommands = true, max_term_width = 120)]
 #[command(override_usage = "millrace [COMMAND] [OPTIONS]", mut_args(|flag| flag.hide(true)))]
-pub struct Cli {
-    /// The command; `serve` by default.
-    #[command(subcommand)]
-    pub command: Option<Command>,
+struct Program {
     /// Flags of `serve`, for a call without a command. Only the help of `serve` lists them.
     #[command(flatten)]
-    pub serve: ServeArgs,
+    serve: ServeArgs,
 }
 
-/// The commands, in the order of the help. `line::TASKS` has their headings.
+/// The commands of the log, in the order of the help.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Run a broker.
@@ -38,14 +48,6 @@ pub enum Command {
     Group(group::GroupArgs),
     /// List and describe the incomplete transactions.
     Transaction(transaction::TransactionArgs),
-    /// List, show, register, check and delete the schemas of the registry.
-    Schema(schema::SchemaArgs),
-    /// Set up job queues, show their jobs, and send dead ones again.
-    Queue(queue::QueueArgs),
-    /// Get, put, delete, list and watch the keys of a key-value store.
-    Kv(kv::KvArgs),
-    /// Run a command while holding a lock, or show, acquire, renew or release one.
-    Lock(lock::LockArgs),
     /// Show the brokers, and drain, decommission, replace or rebalance them.
     Cluster(cluster::ClusterArgs),
     /// List the brokers of a cluster and whether each is reachable.
@@ -54,8 +56,6 @@ pub enum Command {
     Explain(explain::ExplainArgs),
     /// Print alert rules for Prometheus, and dashboards for Grafana.
     Monitoring(monitoring::MonitoringArgs),
-    /// Follow a running Kafka cluster with the same offsets and groups, and take its place.
-    Adopt(adopt::AdoptArgs),
     /// Create the certificates, the cluster key and the first administrator of a cluster.
     Secure(secure::SecureArgs),
     /// Add, list and delete users, and change their passwords.
@@ -64,12 +64,8 @@ pub enum Command {
     Acl(acl::AclArgs),
     /// Set, list and delete the limits of users, client ids and addresses.
     Quota(quota::QuotaArgs),
-    /// Take a restore point in the remote store, or list them.
-    Backup(backup::BackupArgs),
-    /// Restore a cluster from its remote store, declare a data directory as restored, or get back set-aside records.
+    /// Declare a data directory as restored, or get back set-aside records.
     Restore(restore::RestoreArgs),
-    /// Check the remote store of tiered storage, or delete its unexplained objects.
-    Remote(remote::RemoteArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
     /// Repair what `check` finds in a data directory. Says first what would be lost.
@@ -83,8 +79,50 @@ pub enum Command {
     Docs(docs::DocsArgs),
     /// Run the command of `millrace lock`, and end it before its lease.
     #[command(hide = true)]
-    LockWatchdog(lock::watchdog::WatchdogArgs),
+    LockWatchdog(watchdog::WatchdogArgs),
     /// Write the man pages.
     #[command(hide = true)]
     Manual(manual::ManualArgs),
+}
+
+/// Returns the definition of the whole command line.
+#[must_use]
+pub fn program(apps: Apps) -> clap::Command {
+    with_commands(listed(&of_apps(apps)).into_iter().map(|(_, command)| command))
+}
+
+pub(crate) fn of_apps(apps: Apps) -> Vec<AppCommand> {
+    apps.iter().flat_map(|app| app.commands()).collect()
+}
+
+pub(crate) fn with_commands(commands: impl Iterator<Item = clap::Command>) -> clap::Command {
+    let ordered = commands.enumerate().map(|(at, command)| command.display_order(at));
+    Program::command().subcommands(ordered)
+}
+
+/// Returns the log's commands and the `added` ones, in the order of the help.
+pub(crate) fn listed(added: &[AppCommand]) -> Vec<(Task, clap::Command)> {
+    let mut all = Vec::new();
+    let mut task = Task::Run;
+    for command in Command::augment_subcommands(clap::Command::default()).get_subcommands_mut() {
+        if let Some((_, next)) = FIRST_OF_TASK.iter().find(|(first, _)| *first == command.get_name()) {
+            task = *next;
+        }
+        all.push((task, std::mem::take(command)));
+    }
+    for AppCommand { place, definition, .. } in added {
+        match *place {
+            Place::Top(task) => {
+                all.retain(|(_, command)| command.get_name() != definition.get_name());
+                all.push((task, definition.clone()));
+            }
+            Place::Below(name) => {
+                if let Some((_, parent)) = all.iter_mut().find(|(_, command)| command.get_name() == name) {
+                    *parent = std::mem::take(parent).subcommand(definition.clone());
+                }
+            }
+        }
+    }
+    all.sort_by_key(|(task, _)| *task);
+    all
 }

@@ -16,11 +16,11 @@ use super::CliResult;
 use super::error::CliError;
 use super::missing::{Kind, describe_topic};
 use super::security::{SHARED, SecurityFlags};
-pub(super) use millrace_server::terminal::table;
+pub use millrace_server::terminal::table;
 
 /// How long a command waits for a partition leader that was already missing or unreachable when the command started.
 /// `--timeout` overrides it. Commands wait equally long for an unreachable cluster.
-pub(super) const LEADER_WAIT: Duration = Duration::from_millis(2500);
+pub const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ static DEFAULT_BOOTSTRAP: LazyLock<String> = LazyLock::new(|| {
 
 /// Flags for the cluster's address, the output format, the timeout and security.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ConnectFlags {
+pub struct ConnectFlags {
     /// Addresses of the cluster, separated by commas [default: bootstrap.servers of --client-config, or 127.0.0.1:9092].
     #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true, help_heading = SHARED)]
     #[arg(visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDRESSES")]
@@ -42,7 +42,7 @@ pub(super) struct ConnectFlags {
     bootstrap: Option<String>,
     /// Print JSON, one document per line.
     #[arg(long, global = true, help_heading = SHARED)]
-    pub(super) json: bool,
+    pub json: bool,
     /// Seconds until a command gives up [default: 15, or at most 3 if the cluster is unreachable].
     #[arg(long, value_name = "SECONDS", value_parser = crate::values::seconds, global = true, help_heading = SHARED)]
     timeout: Option<u64>,
@@ -53,7 +53,7 @@ pub(super) struct ConnectFlags {
 impl ConnectFlags {
     /// Builds the client configuration from the flags.
     #[must_use]
-    pub(super) fn client(&self) -> ClientConfig {
+    pub fn client(&self) -> ClientConfig {
         // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
         let flag = self.bootstrap.as_deref().filter(|addresses| !addresses.trim().is_empty());
         // An error in the file is not lost here, because `secure` reports it before any connection is made.
@@ -81,7 +81,7 @@ impl ConnectFlags {
     ///
     /// # Errors
     /// The bootstrap addresses are invalid, or the cluster cannot be reached.
-    pub(super) async fn admin(&self) -> Result<Admin, CliError> {
+    pub async fn admin(&self) -> Result<Admin, CliError> {
         let config = self.secure(self.client())?;
         Ok(match self.explicit_timeout() {
             Some(timeout) => config.connect_within(timeout).await?,
@@ -90,12 +90,12 @@ impl ConnectFlags {
     }
 
     /// How long a command may take.
-    pub(super) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         self.explicit_timeout().unwrap_or(TIMEOUT)
     }
 
     /// How long to wait for an unreachable cluster; `None` without `--timeout`.
-    pub(super) fn explicit_timeout(&self) -> Option<Duration> {
+    pub fn explicit_timeout(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
 
@@ -103,11 +103,7 @@ impl ConnectFlags {
     ///
     /// # Errors
     /// The output is closed.
-    pub(super) fn print<T: Into<Text>>(
-        &self,
-        json: &serde_json::Value,
-        text: impl FnOnce() -> T,
-    ) -> Result<(), CliError> {
+    pub fn print<T: Into<Text>>(&self, json: &serde_json::Value, text: impl FnOnce() -> T) -> Result<(), CliError> {
         print(self.json, json, text)
     }
 }
@@ -116,11 +112,7 @@ impl ConnectFlags {
 ///
 /// # Errors
 /// The output is closed.
-pub(super) fn print<T: Into<Text>>(
-    as_json: bool,
-    json: &serde_json::Value,
-    text: impl FnOnce() -> T,
-) -> Result<(), CliError> {
+pub fn print<T: Into<Text>>(as_json: bool, json: &serde_json::Value, text: impl FnOnce() -> T) -> Result<(), CliError> {
     if as_json {
         return print_verbatim(Text::json(&json.to_string()));
     }
@@ -128,7 +120,7 @@ pub(super) fn print<T: Into<Text>>(
 }
 
 /// Prints escaped `text` without completing the commands in it, as stored data needs.
-pub(super) fn print_verbatim(text: impl std::fmt::Display) -> Result<(), CliError> {
+pub fn print_verbatim(text: impl std::fmt::Display) -> Result<(), CliError> {
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 
@@ -136,7 +128,7 @@ pub(super) fn print_verbatim(text: impl std::fmt::Display) -> Result<(), CliErro
 ///
 /// # Errors
 /// The error that ends the command.
-pub(super) fn block_on(command: impl Future<Output = Result<(), CliError>>) -> CliResult {
+pub fn block_on(command: impl Future<Output = Result<(), CliError>>) -> CliResult {
     run_to_end(async {
         let mut signals = Signals::listen()?;
         tokio::select! {
@@ -150,7 +142,7 @@ pub(super) fn block_on(command: impl Future<Output = Result<(), CliError>>) -> C
 ///
 /// # Errors
 /// The error that ends the command.
-pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) -> CliResult {
+pub fn run_to_end(command: impl Future<Output = Result<(), CliError>>) -> CliResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(command);
     // A thread that is blocked on standard input or output must not delay the exit.
@@ -162,7 +154,7 @@ pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) ->
 ///
 /// # Errors
 /// Any other error of the command.
-pub(super) fn quietly(result: Result<(), CliError>) -> CliResult {
+pub fn quietly(result: Result<(), CliError>) -> CliResult {
     match result {
         Err(error) if error.code == 0 => Ok(()),
         result => Ok(result?),
@@ -172,12 +164,12 @@ pub(super) fn quietly(result: Result<(), CliError>) -> CliResult {
 /// Collects the errors of a command that handles several items. All items are tried, and the first error determines the
 /// exit code.
 #[derive(Debug, Default)]
-pub(super) struct Failures(Option<CliError>);
+pub struct Failures(Option<CliError>);
 
 impl Failures {
     /// Returns the value on success, or records the error and returns `None`. Every error after the first is printed
     /// immediately.
-    pub(super) fn keep<T>(&mut self, outcome: Result<T, CliError>) -> Option<T> {
+    pub fn keep<T>(&mut self, outcome: Result<T, CliError>) -> Option<T> {
         let error = match outcome {
             Ok(achieved) => return Some(achieved),
             Err(error) => error,
@@ -193,7 +185,7 @@ impl Failures {
     ///
     /// # Errors
     /// The first failure.
-    pub(super) fn end(self) -> Result<(), CliError> {
+    pub fn end(self) -> Result<(), CliError> {
         self.0.map_or(Ok(()), Err)
     }
 }
@@ -202,7 +194,7 @@ impl Failures {
 ///
 /// # Errors
 /// The first item that failed.
-pub(super) fn settle<T>(
+pub fn settle<T>(
     connect: &ConnectFlags,
     done: &'static str,
     outcomes: impl IntoIterator<Item = (String, Result<T, CliError>)>,
@@ -220,7 +212,7 @@ pub(super) fn settle<T>(
 ///
 /// # Errors
 /// There is no `=`.
-pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
+pub fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not KEY=VALUE"))?;
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -2,57 +2,36 @@
 
 use std::process::ExitCode;
 
-use clap::CommandFactory;
-
+use super::app::Apps;
+use super::line::Chosen;
 use super::{
-    Cli, Command, acl, adopt, broker, check, cluster, complain, completion, config, consume, docs, explain, group, kv,
-    lock, manual, monitoring, partition, produce, queue, quota, remote, restore, schema, secure, serve, topic,
-    transaction, user,
+    Cli, CliResult, Command, acl, broker, check, cluster, complain, completion, config, consume, dev, docs, explain,
+    group, manual, monitoring, partition, produce, program, quota, restore, secure, serve, topic, transaction, user,
+    watchdog,
 };
 
-/// Runs the command and returns the exit code. `broker` runs a broker until it ends, `dev` starts temporary ones,
-/// `routes` returns the table of the HTTP routes, and `openapi` their document.
+/// The parts of the program that this crate does not have.
+#[derive(Clone, Copy)]
+pub struct Wiring {
+    /// The applications, as for [`crate::parse`].
+    pub apps: Apps,
+    /// Runs a broker until it ends.
+    pub broker: serve::RunBroker,
+    /// Starts temporary brokers.
+    pub dev: dev::StartCluster,
+    /// Returns the table of the HTTP routes.
+    pub routes: fn() -> String,
+    /// Returns their OpenAPI document.
+    pub openapi: fn() -> String,
+}
+
+/// Runs the command and returns the exit code.
 #[must_use]
-pub fn run(
-    cli: Cli,
-    broker: serve::RunBroker,
-    dev: crate::dev::StartCluster,
-    routes: fn() -> String,
-    openapi: fn() -> String,
-) -> ExitCode {
+pub fn run(cli: Cli, wiring: Wiring) -> ExitCode {
     let result = match cli.command {
-        None => serve::run(&cli.serve, broker),
-        Some(Command::Serve(args)) => serve::run(&args, broker),
-        Some(Command::Dev(args)) => crate::dev::run(&args, dev),
-        Some(Command::Topic(args)) => topic::run(&args),
-        Some(Command::Broker(args)) => broker::run(&args),
-        Some(Command::Cluster(args)) => cluster::run(&args),
-        Some(Command::Adopt(args)) => adopt::run(&args),
-        Some(Command::Explain(args)) => explain::run(&args),
-        Some(Command::Partition(args)) => partition::run(&args),
-        Some(Command::Group(args)) => group::run(&args),
-        Some(Command::Queue(args)) => queue::run(&args),
-        Some(Command::Transaction(args)) => transaction::run(&args),
-        Some(Command::Produce(args)) => produce::run(&args),
-        Some(Command::Consume(args)) => consume::run(&args),
-        Some(Command::Kv(args)) => kv::run(&args),
-        Some(Command::Lock(args)) => lock::run(&args),
-        Some(Command::LockWatchdog(args)) => lock::watchdog::run(&args),
-        Some(Command::Schema(args)) => schema::run(&args),
-        Some(Command::Secure(args)) => secure::run(&args),
-        Some(Command::User(args)) => user::run(&args),
-        Some(Command::Acl(args)) => acl::run(&args),
-        Some(Command::Quota(args)) => quota::run(&args),
-        Some(Command::Check(args)) => check::run(&args),
-        Some(Command::Repair(args)) => check::repair::run(&args),
-        Some(Command::Backup(args)) => crate::backup::run(&args),
-        Some(Command::Remote(args)) => remote::run(&args),
-        Some(Command::Restore(args)) => restore::run(&args),
-        Some(Command::Config(args)) => config::run(&args),
-        Some(Command::Monitoring(args)) => monitoring::run(&args),
-        Some(Command::Completion(args)) => completion::run(&args, Cli::command()),
-        Some(Command::Docs(args)) => docs::run(&args, Cli::command(), routes, openapi),
-        Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
+        None => serve::run(&cli.serve, wiring.broker),
+        Some(Chosen::OfLog(command)) => run_own(*command, wiring),
+        Some(Chosen::OfApp(invocation)) => invocation.run(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -65,5 +44,35 @@ pub fn run(
             millrace_server::signals::end_by(code);
             ExitCode::from(code)
         }
+    }
+}
+
+fn run_own(command: Command, wiring: Wiring) -> CliResult {
+    let apps = wiring.apps;
+    match command {
+        Command::Serve(args) => serve::run(&args, wiring.broker),
+        Command::Dev(args) => dev::run(&args, wiring.dev),
+        Command::Topic(args) => topic::run(&args, apps),
+        Command::Broker(args) => broker::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
+        Command::Explain(args) => explain::run(&args),
+        Command::Partition(args) => partition::run(&args),
+        Command::Group(args) => group::run(&args),
+        Command::Transaction(args) => transaction::run(&args),
+        Command::Produce(args) => produce::run(&args, apps),
+        Command::Consume(args) => consume::run(&args, apps),
+        Command::LockWatchdog(args) => watchdog::run(&args),
+        Command::Secure(args) => secure::run(&args),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
+        Command::Check(args) => check::run(&args),
+        Command::Repair(args) => check::repair::run(&args),
+        Command::Restore(args) => restore::run(&args.command),
+        Command::Config(args) => config::run(&args),
+        Command::Monitoring(args) => monitoring::run(&args),
+        Command::Completion(args) => completion::run(&args, program(apps)),
+        Command::Docs(args) => docs::run(&args, program(apps), wiring.routes, wiring.openapi),
+        Command::Manual(args) => manual::run(&args, program(apps)).map_err(Into::into),
     }
 }

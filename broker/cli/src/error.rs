@@ -3,6 +3,8 @@
 use millrace_client::kv::Condition;
 use millrace_client::{ClientError, OtherProtocol};
 use millrace_server::signals::StopSignal;
+use millrace_tier::Failure;
+use millrace_tier::restore::RestoreError;
 use millrace_types::ErrorCode;
 
 use super::exit_code::{EXIT_CONDITION, EXIT_FENCED, EXIT_MISSING, EXIT_REFUSED, EXIT_UNKNOWN, EXIT_UNREACHABLE};
@@ -16,41 +18,41 @@ const NO_LEADER: &str =
 /// Why a command failed, with the process's exit code.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct CliError {
+pub struct CliError {
     /// The exit code: 1 for a local failure, 3 to 8 for a failure of the cluster or the network, above 128 for a
     /// signal. `millrace check` has codes of its own.
-    pub(super) code: u8,
+    pub code: u8,
     message: String,
 }
 
 impl CliError {
     /// A local failure, with exit code 1.
     #[must_use]
-    pub(super) fn new(message: impl Into<String>) -> Self {
+    pub fn new(message: impl Into<String>) -> Self {
         Self { code: 1, message: message.into() }
     }
 
     /// A failure with the given exit code.
     #[must_use]
-    pub(super) fn with_code(code: u8, message: impl Into<String>) -> Self {
+    pub fn with_code(code: u8, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
     /// The error for a topic, partition or group that does not exist.
     #[must_use]
-    pub(super) fn missing(message: impl Into<String>) -> Self {
+    pub fn missing(message: impl Into<String>) -> Self {
         Self { code: EXIT_MISSING, message: message.into() }
     }
 
     /// Creates the error for a command that was ended by a signal. It carries an exit code but no message.
     #[must_use]
-    pub(super) fn ended_by(signal: StopSignal) -> Self {
+    pub fn ended_by(signal: StopSignal) -> Self {
         Self { code: signal.exit_code(), message: String::new() }
     }
 
     /// Wraps the error of a write, so that every exit code but one means that nothing was written.
     #[must_use]
-    pub(super) fn of_write(error: ClientError) -> Self {
+    pub fn of_write(error: ClientError) -> Self {
         if error.possibly_written() {
             return Self::with_code(EXIT_UNKNOWN, format!("the outcome is unknown: {error}"));
         }
@@ -60,7 +62,7 @@ impl CliError {
     /// Wraps a client error. The message is prefixed with `what`, which names the item that failed, such as a topic,
     /// unless the broker's message quotes it.
     #[must_use]
-    pub(super) fn about(what: &str, error: &ClientError) -> Self {
+    pub fn about(what: &str, error: &ClientError) -> Self {
         let Self { code, message } = error.clone().into();
         Self {
             code,
@@ -194,6 +196,13 @@ fn advice_for_code(code: ErrorCode) -> (u8, &'static str) {
         ErrorCode::RequestTimedOut => (EXIT_UNREACHABLE, ""),
         ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
         other => (EXIT_REFUSED, security_advice::of_code(other)),
+    }
+}
+
+impl From<RestoreError> for CliError {
+    fn from(error: RestoreError) -> Self {
+        let is_down = matches!(&error, RestoreError::Store(cause) if cause.failure == Failure::Unavailable);
+        Self::with_code(if is_down { EXIT_UNREACHABLE } else { EXIT_REFUSED }, error.to_string())
     }
 }
 

@@ -17,7 +17,6 @@ use super::group_idle::{IdleFlags, delete_idle};
 use super::http::segment;
 use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
-use super::undo;
 
 /// Flags of `millrace group`.
 #[derive(Debug, Args)]
@@ -68,9 +67,6 @@ enum GroupCommand {
                             millrace group reset-offsets readers --to-timestamp 2026-01-31T14:00:00+01:00")]
     #[command(alias = "reset")]
     ResetOffsets(ResetArgs),
-    /// Move a group that has no members to its offsets in a restore point.
-    #[command(after_help = "Example:\n  millrace group restore readers --before -2h --dry-run")]
-    Restore(undo::GroupRestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -160,7 +156,6 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &GroupCommand)
             })
         }
         GroupCommand::ResetOffsets(args) => reset(connect, admin, args).await,
-        GroupCommand::Restore(args) => undo::restore_group(connect, admin, args).await,
     }
 }
 

@@ -173,7 +173,7 @@ impl<'a> HttpClient<'a> {
 }
 
 /// Percent-encodes a name for a path, so that characters such as `/` or `?` cannot change the URL's meaning.
-pub(super) fn segment(name: &str) -> String {
+pub fn segment(name: &str) -> String {
     let escape = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),

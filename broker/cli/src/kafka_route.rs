@@ -57,7 +57,7 @@ pub(super) fn request(
 ///
 /// # Errors
 /// No broker answers in time.
-pub(super) async fn exchange(admin: &Admin, command: &Command) -> Result<Option<(u16, Value)>, CliError> {
+pub async fn exchange(admin: &Admin, command: &Command) -> Result<Option<(u16, Value)>, CliError> {
     exchange_with(admin, None, command).await
 }
 

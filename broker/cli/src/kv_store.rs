@@ -18,7 +18,7 @@ use super::missing::{Kind, describe_topic};
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// Creates the topic of a key-value store. `replicas` is -1 for the broker's default.
-pub(super) async fn create(
+pub async fn create(
     admin: &Admin,
     name: &str,
     replicas: i16,
@@ -32,16 +32,13 @@ pub(super) async fn create(
 }
 
 /// Opens an existing key-value store.
-pub(super) async fn open(connect: &ConnectFlags, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
+pub async fn open(connect: &ConnectFlags, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
     let partition = partition(connect, Kind::KvStore, topic, named).await?;
     Ok(config(connect, topic, Some(partition))?.open().await?)
 }
 
-pub(super) fn config(
-    connect: &ConnectFlags,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<Secured<StoreConfig>, CliError> {
+/// Returns the client's configuration for one store.
+pub fn config(connect: &ConnectFlags, topic: &str, partition: Option<i32>) -> Result<Secured<StoreConfig>, CliError> {
     let mut config = StoreConfig::new("", topic);
     config.client = connect.client();
     config.partition = partition;

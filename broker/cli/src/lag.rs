@@ -18,7 +18,8 @@ pub(super) async fn measured(admin: &Admin, path: &str, timeout: Duration) -> Va
     }
 }
 
-pub(super) fn number(value: Option<i64>) -> String {
+/// Formats a number that may be unknown.
+pub fn number(value: Option<i64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
@@ -53,7 +54,7 @@ pub(super) fn total<T: Default + PartialOrd>(
 }
 
 /// Formats seconds as one word, with at most two units.
-pub(super) fn age(seconds: Option<f64>) -> String {
+pub fn age(seconds: Option<f64>) -> String {
     match seconds.map(|seconds| seconds as u64) {
         None => "-".to_owned(),
         Some(seconds @ ..60) => format!("{seconds}s"),

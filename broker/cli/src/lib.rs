@@ -1,4 +1,4 @@
-//! The command line: one file per command.
+//! The command line: one file per command. An application adds its own through [`app::Commands`].
 //!
 //! Commands print control characters in names as escape sequences. `millrace consume` prints the contents of records
 //! unchanged.
@@ -6,71 +6,66 @@
 #![forbid(unsafe_code)]
 
 mod acl;
-mod admin;
-mod adopt;
-mod backup;
+pub mod admin;
+pub mod app;
 mod broker;
 mod check;
-mod clock;
+pub mod clock;
 mod cluster;
 mod commands;
 mod completion;
 mod config;
-mod connect;
-mod consume;
-mod counted;
+pub mod connect;
+pub mod consume;
+pub mod counted;
 pub mod dev;
 mod dispatch;
 mod docs;
-mod error;
+pub mod error;
 mod escape;
-mod exit_code;
+pub mod exit_code;
 mod explain;
 mod group;
 mod group_describe;
 mod group_idle;
-mod http;
-mod kafka_route;
-mod kv;
-mod kv_store;
-mod lag;
+pub mod http;
+pub mod kafka_route;
+pub mod kv_store;
+pub mod lag;
 mod line;
-mod lock;
-mod manual;
+pub mod manual;
 mod missing;
 mod monitoring;
 mod offsets;
 mod outage;
 mod partition;
-mod password;
-mod printer;
+pub mod password;
+pub mod printer;
+pub mod processes;
 mod produce;
 mod progress;
-mod queue;
 mod quota;
-mod remote;
-mod restore;
-mod schema;
-mod schema_fetch;
-mod schema_guess;
+pub mod restore;
+pub mod schemas;
 mod secure;
-mod security;
-mod security_advice;
+pub mod security;
+pub mod security_advice;
 mod serve;
-mod suggested;
-mod topic;
+pub mod suggested;
+pub mod topic;
 mod topic_describe;
 mod topic_space;
 mod topic_tiers;
 mod transaction;
-mod undo;
+pub mod undo;
 mod user;
-mod values;
+pub mod values;
+pub mod watchdog;
 
-pub use commands::{Cli, Command};
-pub use dispatch::run;
-pub use line::parse;
-use printer::complain;
+pub use commands::{Command, program};
+pub use dispatch::{Wiring, run};
+pub use line::{Cli, parse};
+pub use printer::complain;
 pub use serve::ServeArgs;
 
 /// The result of a command. An error is printed on one line, followed by its causes.

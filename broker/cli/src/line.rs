@@ -4,47 +4,64 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, Command, CommandFactory, Error, FromArgMatches};
+use clap::{Args, Command, Error, FromArgMatches};
 
-use crate::Cli;
 use crate::admin::AdminFlags;
+use crate::app::{Apps, Invocation, Task};
+use crate::commands;
 use crate::consume::NOT_KCAT;
-
-/// The headings of the help, each with the first of its commands.
-const TASKS: [(&str, &str); 7] = [
-    ("Run brokers", "serve"),
-    ("Topics and records", "topic"),
-    ("Queues, keys and locks", "queue"),
-    ("Operate a cluster", "cluster"),
-    ("Security", "secure"),
-    ("Back up and recover", "backup"),
-    ("Shell", "completion"),
-];
+use crate::serve::ServeArgs;
 
 const REMARKS: &str = "Without a command, millrace runs `serve`. `millrace help COMMAND` lists the flags of a command.\n\
     Shared flags, such as --bootstrap and --json, may stand before or after the command.";
+
+/// A parsed command line.
+#[derive(Debug)]
+pub struct Cli {
+    /// The command; `serve` by default.
+    pub(crate) command: Option<Chosen>,
+    /// Flags of `serve`, for a call without a command.
+    pub(crate) serve: ServeArgs,
+}
+
+#[derive(Debug)]
+pub(crate) enum Chosen {
+    OfLog(Box<crate::Command>),
+    OfApp(Box<dyn Invocation>),
+}
 
 /// Parses `words`, of which the first is the program's name.
 ///
 /// # Errors
 /// The line is wrong, or it asks for the help or for `version`.
-pub fn parse(version: &'static str, words: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {
-    let program = with_tasks(Cli::command().version(version));
+pub fn parse(version: &'static str, apps: Apps, words: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {
+    let added = commands::of_apps(apps);
+    let program = with_tasks(commands::listed(&added), version);
     let mut words: Vec<OsString> = words.into_iter().collect();
     if let Some(arguments) = words.get_mut(1..) {
         move_shared_flags(&program, arguments);
     }
     let matches = program.try_get_matches_from(&words).map_err(|error| with_advice(error, &words))?;
-    Cli::from_arg_matches(&matches).inspect(|_| crate::suggested::remember(Cli::command, matches.clone()))
+    let command = match added.iter().find_map(|command| command.read(&matches)) {
+        Some(invocation) => Some(Chosen::OfApp(invocation?)),
+        None if matches.subcommand().is_none() => None,
+        None => Some(Chosen::OfLog(Box::new(crate::Command::from_arg_matches(&matches)?))),
+    };
+    let serve = ServeArgs::from_arg_matches(&matches)?;
+    crate::suggested::remember(move || commands::program(apps), matches);
+    Ok(Cli { command, serve })
 }
 
 /// clap has only one heading for commands, so the others are put into the list that it renders.
-fn with_tasks(program: Command) -> Command {
+fn with_tasks(listed: Vec<(Task, Command)>, version: &'static str) -> Command {
+    let mut firsts: Vec<_> = listed.iter().map(|(task, one)| (task.heading(), one.get_name().to_owned())).collect();
+    firsts.dedup_by_key(|(title, _)| *title);
+    let program = commands::with_commands(listed.into_iter().map(|(_, command)| command)).version(version);
     let mut list = program.clone().help_template("{name}\n{subcommands}").render_help().to_string();
     list.drain(..program.get_name().len());
     let style = program.get_styles().get_header();
     let heading = |title: &str| format!("\n\n{style}{title}:{style:#}\n");
-    for (title, first) in TASKS {
+    for (title, first) in firsts {
         list = list.replacen(&format!("\n  {first} "), &format!("{}  {first} ", heading(title)), 1);
     }
     let head = "{about}\n\n{usage-heading} {usage}";
@@ -92,6 +109,3 @@ fn with_advice(mut error: Error, words: &[OsString]) -> Error {
     }
     error
 }
-
-#[cfg(test)]
-mod tests;

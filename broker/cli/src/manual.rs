@@ -102,7 +102,7 @@ fn meaning(argument: &Arg) -> String {
 }
 
 /// Returns all visible commands below `parent`, each with its words, such as `topic create`.
-pub(super) fn descendants(parent: &Command) -> Vec<(String, &Command)> {
+pub fn descendants(parent: &Command) -> Vec<(String, &Command)> {
     let mut all = Vec::new();
     for command in commands(parent) {
         let name = command.get_name();

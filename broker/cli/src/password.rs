@@ -80,7 +80,7 @@ fn one_line(input: impl BufRead) -> Result<Secret, CliError> {
 }
 
 /// Asks `question` on the terminal, and fails unless the answer is yes.
-pub(super) async fn confirm(question: String) -> Result<(), CliError> {
+pub async fn confirm(question: String) -> Result<(), CliError> {
     if !std::io::stdin().is_terminal() {
         return Err(CliError::new(format!("{question} Confirm with --yes; nothing was changed")));
     }

@@ -14,9 +14,9 @@ use super::error::CliError;
 
 /// A buffered writer for standard output that writes on another thread.
 #[derive(Debug, Default)]
-pub(super) struct Printer {
+pub struct Printer {
     /// Buffered text that has not been passed to the writing thread yet.
-    pub(super) text: Vec<u8>,
+    pub text: Vec<u8>,
     writing: Option<JoinHandle<io::Result<()>>>,
     /// The number of bytes passed to the writing thread.
     given: u64,
@@ -26,12 +26,12 @@ pub(super) struct Printer {
 
 impl Printer {
     /// Adds `line` and a line end to the buffered text.
-    pub(super) fn line(&mut self, line: &Text) {
+    pub fn line(&mut self, line: &Text) {
         self.text.extend(format!("{line}\n").into_bytes());
     }
 
     /// Returns the output position of the next byte: the total length of all text so far, written or not.
-    pub(super) fn position(&self) -> u64 {
+    pub fn position(&self) -> u64 {
         self.given + self.text.len() as u64
     }
 
@@ -66,7 +66,7 @@ impl Printer {
     ///
     /// # Errors
     /// The disk is full, or the reader of standard output has closed it.
-    pub(super) async fn flush(&mut self) -> Result<(), CliError> {
+    pub async fn flush(&mut self) -> Result<(), CliError> {
         while self.writing.is_some() || !self.text.is_empty() {
             self.written().await?;
             self.begin().await?;
@@ -87,7 +87,7 @@ impl Printer {
 }
 
 /// Waits for `event`. Returns `None` if the reader of standard output closes it meanwhile, as `head` does.
-pub(super) async fn while_open<T>(event: impl Future<Output = T>) -> Option<T> {
+pub async fn while_open<T>(event: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(event);
     while !is_closed() {
         if let Ok(event) = tokio::time::timeout(Duration::from_millis(250), &mut event).await {
@@ -103,6 +103,6 @@ pub(super) fn is_closed() -> bool {
 }
 
 /// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
-pub(super) fn complain(text: &str) {
+pub fn complain(text: &str) {
     let _ignored = writeln!(io::stderr(), "millrace: {}", Text::message(&super::suggested::complete(text.to_owned())));
 }

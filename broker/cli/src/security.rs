@@ -15,7 +15,7 @@ use super::password;
 use super::printer::complain;
 
 /// The heading of the other flags that these commands share.
-pub(super) const SHARED: &str = "Shared options";
+pub const SHARED: &str = "Shared options";
 
 const PROTOCOL: &str = "security.protocol";
 /// The prefix of the keys of named clusters.

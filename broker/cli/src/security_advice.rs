@@ -12,7 +12,7 @@ pub(super) const USE_TLS: &str = "Use --client-config FILE or --tls-ca FILE; `mi
 pub(super) const LOG_IN: &str = "Log in with --client-config FILE or --user NAME.";
 
 /// The advice for a missing permission.
-pub(super) const GRANT: &str = "An administrator grants permissions with `millrace acl add`.";
+pub const GRANT: &str = "An administrator grants permissions with `millrace acl add`.";
 
 /// Returns the exit code and the advice for a failed TLS handshake or login.
 pub(super) fn of_problem(problem: SecurityProblem) -> (u8, &'static str) {

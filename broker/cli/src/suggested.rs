@@ -23,7 +23,7 @@ const OPERANDS: [(&str, &str); 5] =
 
 /// The command line of this process.
 struct Line {
-    program: fn() -> Command,
+    program: Box<dyn Fn() -> Command + Send + Sync>,
     matches: ArgMatches,
 }
 
@@ -32,8 +32,8 @@ type Lookup = Box<dyn Fn() -> Option<String> + Send + Sync>;
 static LINE: OnceLock<Line> = OnceLock::new();
 static LOOKUP: OnceLock<Lookup> = OnceLock::new();
 
-pub(super) fn remember(program: fn() -> Command, matches: ArgMatches) {
-    LINE.get_or_init(|| Line { program, matches });
+pub(super) fn remember(program: impl Fn() -> Command + Send + Sync + 'static, matches: ArgMatches) {
+    LINE.get_or_init(|| Line { program: Box::new(program), matches });
 }
 
 /// Keeps a way to learn a Kafka address of the cluster, for a suggested command that takes no `--admin`.
@@ -44,7 +44,7 @@ pub(super) fn remember_lookup(lookup: impl Fn() -> Option<String> + Send + Sync 
 /// Fills in a `hint` that concerns the topic, group or store which this command names.
 ///
 /// A broker's message must not pass through here: its placeholder may stand for another topic.
-pub(super) fn about_operands(hint: &str) -> String {
+pub fn about_operands(hint: &str) -> String {
     let Some(mut matches) = LINE.get().map(|line| &line.matches) else { return hint.to_owned() };
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;

@@ -1,4 +1,4 @@
-//! `millrace topic`: create, list, describe, alter, delete and restore topics.
+//! `millrace topic`: create, list, describe, alter and delete topics.
 
 use clap::{Args, Subcommand};
 use millrace_client::admin::{ConfigChange, NewTopic, TopicDescription};
@@ -7,13 +7,13 @@ use millrace_metadata::config::topic_key;
 use millrace_types::ErrorCode;
 use serde_json::json;
 
-use super::CliResult;
+use super::app::Apps;
 use super::connect::{ConnectFlags, block_on, key_value, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::missing::{Kind, explain};
 use super::topic_describe::{describe, topic_json};
-use super::undo;
+use super::{CliResult, undo};
 
 /// Flags of `millrace topic`.
 #[derive(Debug, Args)]
@@ -114,26 +114,22 @@ enum TopicCommand {
         #[arg(required = true)]
         topics: Vec<String>,
     },
-    /// Bring a topic back from a restore point, with the offsets of its groups.
-    #[command(after_help = "Examples:\n  millrace topic restore orders\n  \
-                            millrace topic restore orders --before -2h --as orders-earlier")]
-    Restore(undo::TopicRestoreArgs),
 }
 
 /// Runs the command.
 ///
 /// # Errors
 /// The cluster refused the request or cannot be reached.
-pub(super) fn run(args: &TopicArgs) -> CliResult {
+pub(super) fn run(args: &TopicArgs, apps: Apps) -> CliResult {
     block_on(async {
         let admin = args.connect.admin().await?;
-        let result = dispatch(&args.connect, &admin, &args.command).await;
+        let result = dispatch(&args.connect, &admin, &args.command, apps).await;
         admin.close().await;
         result
     })
 }
 
-async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand) -> Result<(), CliError> {
+async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand, apps: Apps) -> Result<(), CliError> {
     match command {
         TopicCommand::Create { topics, partitions, replication_factor, configs, if_not_exists, dry_run } => {
             let plain = plain(configs)?;
@@ -158,7 +154,7 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand)
         }
         TopicCommand::List { internal } => list(connect, admin, *internal).await,
         // `all` can be ignored: with --all, `topics` is empty, which `describe` takes to mean all topics.
-        TopicCommand::Describe { topics, all: _ } => describe(connect, admin, topics).await,
+        TopicCommand::Describe { topics, all: _ } => describe(connect, admin, topics, apps).await,
         TopicCommand::Alter { topic, set, delete, partitions } => {
             alter(connect, admin, topic, set, delete, *partitions).await
         }
@@ -167,7 +163,6 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand)
             super::topic_space::delete_records(connect, admin, topic, before, *partition).await
         }
         TopicCommand::Delete { topics } => undo::delete_topics(connect, admin, topics).await,
-        TopicCommand::Restore(args) => undo::restore_topic(connect, admin, args, plain(&args.configs)?).await,
     }
 }
 
@@ -244,7 +239,7 @@ fn split_settings(key: &str, value: &str) -> Vec<(String, String)> {
 
 /// Converts values with units to Kafka's form, such as `retention.ms=7d` to milliseconds. Unknown keys are passed on
 /// unchanged, for the cluster to check.
-pub(super) fn plain(configs: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
+pub fn plain(configs: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
     let one = |(key, value): &(String, String)| match topic_key(key.trim()) {
         None => Ok((key.clone(), value.clone())),
         Some(known) => match known.plain(value) {

@@ -6,16 +6,22 @@ use millrace_client::admin::{ConfigEntry, Resource, TopicDescription};
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::json;
 
+use super::app::Apps;
 use super::connect::{ConnectFlags, Failures, table};
 use super::error::CliError;
 use super::missing::{Kind, explain};
-use super::{adopt, offsets, topic_tiers};
+use super::{offsets, topic_tiers};
 
 /// The maximum number of topics per DescribeConfigs request. This keeps the response to a few megabytes.
 const TOPICS_PER_REQUEST: usize = 1000;
 
 /// Prints the topics in `names`, or all non-internal topics if `names` is empty.
-pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+pub(super) async fn describe(
+    connect: &ConnectFlags,
+    admin: &Admin,
+    names: &[String],
+    apps: Apps,
+) -> Result<(), CliError> {
     let mut failures = Failures::default();
     let mut topics = Vec::new();
     if names.is_empty() {
@@ -34,7 +40,10 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
     // command would wait for them a second time.
     let answered: Vec<TopicPartition> = ends.offsets.keys().cloned().collect();
     let starts = offsets::find(connect, admin, &answered, OffsetSpec::Earliest).await?;
-    let mirrors = failures.keep(adopt::mirrors_among(admin, &topics).await).unwrap_or_default();
+    let mut additions = Vec::new();
+    for app in apps {
+        additions.extend(failures.keep(app.describe_topics(admin, &topics).await));
+    }
     for topic in &topics {
         // The topic may have been deleted since its metadata was fetched.
         let Some(configs) = failures.keep(configs.remove(&topic.name).unwrap_or(Ok(Vec::new()))) else { continue };
@@ -50,13 +59,13 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
         if !tiers.is_empty() {
             document["tiers"] = json!(tiers);
         }
-        let mirror = mirrors.get(&topic.name);
-        if mirror.is_some() {
-            document["mirror"] = json!(mirror);
+        let notes: Vec<_> = additions.iter().filter_map(|of_app| of_app.get(&topic.name)).collect();
+        for note in &notes {
+            document[note.field] = note.value.clone();
         }
         connect.print(&document, || {
-            let mirror = Vec::from_iter(mirror.map(|progress| adopt::mirror_line(&topic.name, progress)));
-            [text(topic, &configs, &starts.offsets, &ends.offsets), mirror, topic_tiers::text(&tiers)].concat()
+            let notes = notes.iter().map(|note| note.line.clone()).collect();
+            [text(topic, &configs, &starts.offsets, &ends.offsets), notes, topic_tiers::text(&tiers)].concat()
         })?;
     }
     failures.keep(ends.failed.or(starts.failed).map_or(Ok(()), Err));

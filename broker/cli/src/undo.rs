@@ -1,183 +1,22 @@
-//! `millrace topic restore` and `millrace group restore`, and the changes that delete records and name their undo.
+//! The changes that delete records. Each tells whether it can be undone, if the broker knows that.
 
 use std::collections::BTreeMap;
-use std::pin::{Pin, pin};
-use std::time::Duration;
+use std::pin::Pin;
 
-use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
-use millrace_backup::point_id;
 use millrace_client::Admin;
 use millrace_client::admin::{ConfigChange, Resource};
-use millrace_services::backup::{
-    Loss, OUTLOOK_TIMEOUT, RestoreProgress, RestoreState, TopicRestore, TopicRestoreOrder, UndoOutlook, ends_tiering,
-};
-use serde_json::{Value, json};
+use millrace_services::undo::{Loss, OUTLOOK_TIMEOUT, UndoOutlook, ends_tiering};
+use serde_json::json;
 use tokio::time::{Sleep, sleep, timeout_at};
 
-use crate::admin::{AdminFlags, through, through_with};
-use crate::connect::{ConnectFlags, Failures, key_value};
+use crate::admin::through;
+use crate::connect::{ConnectFlags, Failures};
 use crate::error::CliError;
-use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
 use crate::http::segment;
 use crate::missing::{Kind, explain};
-use crate::remote::time;
 
-/// The time between two looks at a restore.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The time for which a broker may search its points for a topic.
-const SEARCH_TIME: Duration = Duration::from_mins(1);
-
-#[derive(Debug, Args)]
-pub(super) struct TopicRestoreArgs {
-    /// Name of the topic in the point.
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    topic: String,
-    /// Give the topic another name. Groups then get no offsets.
-    #[arg(long = "as", value_name = "NAME")]
-    new_name: Option<String>,
-    /// Id, name or path of the restore point [default: the newest with the topic].
-    #[arg(long, conflicts_with = "before", allow_hyphen_values = true)]
-    point: Option<String>,
-    /// Take the newest point up to this time, such as -2h or 2026-01-31T14:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = crate::clock::time, allow_hyphen_values = true)]
-    before: Option<i64>,
-    /// Delete the topic that has the name now, once the copy is complete.
-    #[arg(long)]
-    replace: bool,
-    /// Accept a point that lacks the newest records of some partitions, or jobs of the replaced topic.
-    #[arg(long)]
-    accept_loss: bool,
-    /// Set a configuration key of the topic.
-    #[arg(short = 's', long = "set", visible_short_alias = 'c', visible_alias = "config")]
-    #[arg(value_name = "KEY=VALUE", value_parser = key_value)]
-    pub(super) configs: Vec<(String, String)>,
-    /// Number of replicas [default: as in the point].
-    #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
-    replication_factor: Option<i16>,
-    /// Check the request and show its result, without a change.
-    #[arg(long)]
-    dry_run: bool,
-    /// How long to wait for the topic. The cluster goes on afterwards.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = crate::values::seconds)]
-    wait: u64,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct GroupRestoreArgs {
-    /// Id of the group.
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    group: String,
-    /// Id, name or path of the restore point.
-    #[arg(long, conflicts_with = "before", required_unless_present = "before", allow_hyphen_values = true)]
-    point: Option<String>,
-    /// Take the newest point up to this time, such as -2h or 2026-01-31T14:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = crate::clock::time, allow_hyphen_values = true)]
-    before: Option<i64>,
-    /// Topic whose offsets are moved; all by default.
-    #[arg(long)]
-    topic: Option<String>,
-    /// Show the offsets without committing them. This also works while the group has members.
-    #[arg(long)]
-    dry_run: bool,
-}
-
-/// Orders the restore and waits for it. `configs` are those of `args` in Kafka's form.
-pub(super) async fn restore_topic(
-    connect: &ConnectFlags,
-    admin: &Admin,
-    args: &TopicRestoreArgs,
-    configs: Vec<(String, String)>,
-) -> Result<(), CliError> {
-    let order = TopicRestoreOrder {
-        new_name: args.new_name.clone(),
-        point: args.point.clone(),
-        before: args.before.map(millrace_services::time::Time::Milliseconds),
-        replace: args.replace,
-        accept_loss: args.accept_loss,
-        configs: configs.into_iter().collect(),
-        replication_factor: args.replication_factor,
-        dry_run: args.dry_run,
-    };
-    let flags = AdminFlags::of(connect).waiting_longer(SEARCH_TIME);
-    let path = format!("topics/{}/restore", segment(&args.topic));
-    let restore: TopicRestore = flags.send("POST", &path, Some(json!(order))).await?;
-    if !args.dry_run {
-        await_topic(admin, &restore, pin!(sleep(Duration::from_secs(args.wait)))).await?;
-    }
-    connect.print(&json!(restore), || {
-        let TopicRestore { name, point, taken_at, partitions, groups, expired, .. } = &restore;
-        let verb = if args.dry_run { "would restore" } else { "restored" };
-        let mut lines = vec![format!("{verb} {name} as of {} from point {}", time(*taken_at), point_id(point))];
-        lines.extend(
-            args.replace.then(|| {
-                format!("  in place of any present {name}, whose records after its last restore point are lost")
-            }),
-        );
-        lines.push("  without the transactions that ended later, even if other topics have their records".to_owned());
-        let ranges = partitions.iter().enumerate();
-        lines.extend(ranges.map(|(number, one)| format!("  partition {number}: offsets {} to {}", one.start, one.end)));
-        lines.extend((!groups.is_empty()).then(|| format!("  with the offsets of: {}", groups.join(", "))));
-        lines.extend((*expired > 0).then(|| {
-            format!("  retention may delete {expired} of these offsets at once; --config retention.ms=-1 keeps them")
-        }));
-        lines
-    })
-}
-
-async fn await_topic(admin: &Admin, restore: &TopicRestore, mut until: Pin<&mut Sleep>) -> Result<(), CliError> {
-    let TopicRestore { name, point, epoch, .. } = restore;
-    let path = format!("topics/{}/restore?epoch={epoch}", segment(name));
-    let failed = |cause: String| Err(CliError::with_code(EXIT_REFUSED, format!("the restore of {name}: {cause}")));
-    loop {
-        let cause = match through::<RestoreProgress>(admin, "GET", &path).await {
-            Ok(RestoreProgress { point: Some(other), .. }) if other != *point => {
-                return failed(format!("one from {other} has taken its place"));
-            }
-            Ok(progress) => match progress.state {
-                RestoreState::Done => return Ok(()),
-                RestoreState::Failed => return failed(progress.failure.unwrap_or_default()),
-                RestoreState::Copying => "its records are being copied".to_owned(),
-                RestoreState::Starting => "a partition has no leader".to_owned(),
-            },
-            Err(error) if error.code == EXIT_UNREACHABLE => error.to_string(),
-            Err(error) => return Err(error),
-        };
-        if is_over(until.as_mut()).await {
-            let text = format!("{name} is not restored yet: {cause}\n  The brokers go on, and log any obstacle.");
-            return Err(CliError::with_code(EXIT_UNREACHABLE, text));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-pub(super) async fn restore_group(
-    connect: &ConnectFlags,
-    admin: &Admin,
-    args: &GroupRestoreArgs,
-) -> Result<(), CliError> {
-    let GroupRestoreArgs { group, point, before, topic, dry_run } = args;
-    let order = json!({"point": point, "before": before, "topic": topic, "dry_run": dry_run});
-    let done: Value = through_with(admin, "POST", &format!("groups/{}/restore", segment(group)), Some(order)).await?;
-    connect.print(&done, || {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let verb = if *dry_run { "would restore" } else { "restored" };
-        let mut lines = vec![format!("{verb} the offsets of {group} from point {}", point_id(&text(&done["point"])))];
-        for row in done["offsets"].as_array().into_iter().flatten() {
-            let old = row["old"].as_i64().map_or_else(|| "none".to_owned(), |offset| offset.to_string());
-            lines.push(format!("{}-{}: {old} -> {}", text(&row["topic"]), row["partition"], row["offset"]));
-        }
-        let skipped = done["skipped"].as_array().into_iter().flatten();
-        lines.extend(skipped.map(|name| format!("skipped {}: the topic of the point was deleted", text(name))));
-        let unchecked = done["unchecked"].as_array().into_iter().flatten();
-        let risk = "if its log has lost records since the point, these offsets may skip newer ones";
-        lines.extend(unchecked.map(|name| format!("not checked {}: {risk}", text(name))));
-        lines.extend(done["blocked_by"].as_str().map(str::to_owned));
-        lines
-    })
-}
-
-async fn is_over(mut timer: Pin<&mut Sleep>) -> bool {
+/// Whether `timer` has ended. It does not wait.
+pub async fn is_over(mut timer: Pin<&mut Sleep>) -> bool {
     std::future::poll_fn(|cx| timer.as_mut().poll(cx).is_ready().into()).await
 }
 

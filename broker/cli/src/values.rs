@@ -27,7 +27,7 @@ pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
 }
 
 /// Reads the time of a lease.
-pub(super) fn ttl(text: &str) -> Result<Duration, &'static str> {
+pub fn ttl(text: &str) -> Result<Duration, &'static str> {
     duration(text, &LEASE_RANGE_MS).ok_or("write a time from 100ms to 1d with its unit, such as 30s or 5min")
 }
 
@@ -37,20 +37,20 @@ pub(super) fn delay(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Reads the time for which the source of an adoption must stand still.
-pub(super) fn still(text: &str) -> Result<Duration, &'static str> {
+pub fn still(text: &str) -> Result<Duration, &'static str> {
     let time = text.parse().ok().map(Duration::from_secs).or_else(|| duration(text, &(1..=i64::MAX)));
     time.ok_or("write a time from 1s to 15s")
 }
 
 /// Reads a timeout in seconds. A time with a unit is rounded up.
-pub(super) fn seconds(text: &str) -> Result<u64, &'static str> {
+pub fn seconds(text: &str) -> Result<u64, &'static str> {
     let seconds =
         text.parse().ok().or_else(|| duration(text, &(1..=i64::MAX))?.as_millis().div_ceil(1_000).try_into().ok());
     seconds.filter(|seconds| (1..=86_400).contains(seconds)).ok_or("write 1 to 86400 seconds, or a time such as 5min")
 }
 
 /// Reads the token and the name of a lock.
-pub(super) fn fence(text: &str) -> Result<(i64, Vec<u8>), &'static str> {
+pub fn fence(text: &str) -> Result<(i64, Vec<u8>), &'static str> {
     let fence = Fence::parse(text.as_bytes()).map_err(|_| "write the token and the lock's name, such as 17:worker")?;
     Ok((fence.token, fence.key.to_vec()))
 }

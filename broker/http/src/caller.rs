@@ -17,9 +17,10 @@ use super::error::ApiError;
 
 /// The sender of a request, with the state that all handlers share.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub struct Caller {
     pub(super) state: Data<State>,
-    pub(super) user: caller::Caller,
+    /// The same user, as the services take it.
+    pub user: caller::Caller,
 }
 
 /// Passes a request back to the gate once it has reached its handler. The router panics if a clone exists earlier.

@@ -9,14 +9,16 @@ use millrace_types::ErrorCode;
 
 /// An error as a response.
 #[derive(Debug)]
-pub(crate) struct ApiError(pub(crate) ServiceError);
+pub struct ApiError(pub ServiceError);
 
 impl ApiError {
-    pub(crate) fn new(status: StatusCode, name: &str, message: String) -> Self {
+    /// An error with its status, the value of `error`, and its message.
+    pub fn new(status: StatusCode, name: &str, message: String) -> Self {
         Self(ServiceError::new(error::StatusCode(status.as_u16()), name, message))
     }
 
-    pub(crate) fn bad(error: &dyn fmt::Display) -> Self {
+    /// The error for an invalid request.
+    pub fn bad(error: &dyn fmt::Display) -> Self {
         Self(ServiceError::bad(error))
     }
 
@@ -28,13 +30,14 @@ impl ApiError {
         ServiceError::check(code, message).map_err(Self)
     }
 
-    pub(crate) fn message(&self) -> &str {
+    /// The text for people.
+    pub fn message(&self) -> &str {
         self.0.message()
     }
 }
 
 /// Converts a status, which another broker may have chosen.
-pub(crate) fn status(code: error::StatusCode) -> StatusCode {
+pub fn status(code: error::StatusCode) -> StatusCode {
     StatusCode::from_u16(code.0).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 

@@ -6,8 +6,8 @@ use std::fmt::{Display, Write};
 use millrace_server::metrics::{self as names, Kind, Metric, process, quotas, traffic};
 use millrace_server::pool_watch::PoolState;
 use millrace_server::state::ServerState;
+use millrace_services::QueueSample;
 use millrace_services::history::{Scrape, write_series};
-use millrace_services::queues::QueueSample;
 
 /// The unit of the processor times in `/proc`, which is the same on every Linux of today.
 const TICKS_PER_SECOND: f64 = 100.0;

@@ -15,7 +15,6 @@ use millrace_cluster::concern::Concern;
 use millrace_cluster::keys::KeyRing;
 use millrace_host::{Brokers, Clock, ClusterAccess, Host, Job, Pool};
 use millrace_metadata::{Command, CommandResult, Image};
-use millrace_mirror::report::Report;
 use millrace_node::Call;
 use millrace_node::audit::AuditEvent;
 use millrace_node::wire::Frame;
@@ -155,12 +154,6 @@ impl ServiceHost for RealHost {
         })
     }
 
-    fn connect(&self, addresses: &[String], cluster_id: Option<&str>) -> Result<Box<dyn Brokers>, String> {
-        Ok(Box::new(
-            millrace_server::mirror::connect(&self.shared, addresses, cluster_id).map_err(|it| it.to_string())?,
-        ))
-    }
-
     fn disk(&self) -> Arc<dyn Disk> {
         self.shared.storage.disk.clone()
     }
@@ -203,10 +196,6 @@ impl ServiceHost for RealHost {
     fn busiest_clients(&self, count: usize) -> Vec<([String; 3], usize)> {
         let clients = self.shared.clients.client_counts.busiest(count).into_iter();
         clients.map(|(name, connections)| (name.map(|part| part.to_string()), connections)).collect()
-    }
-
-    fn mirror_reports(&self) -> Vec<Report> {
-        millrace_server::mirror::reports(&self.shared)
     }
 
     fn take_produce_p99(&self) -> Option<Duration> {

@@ -2,19 +2,19 @@
 //!
 //! `gate` finds the user of each request and checks its permission. A handler then calls a service of
 //! [`millrace_services`], or sends a Kafka request, in that user's name (`caller`). `host` gives the services this
-//! broker's clocks, threads and connections.
+//! broker's clocks, threads and connections. An application adds its routes through [`app::Routes`].
 
 #![forbid(unsafe_code)]
 
-mod adoption;
-mod backup;
+pub mod app;
 mod brokers;
-mod caller;
+pub mod caller;
 mod commands;
 mod console;
 pub mod control;
+pub mod dialect;
 mod emergency;
-mod error;
+pub mod error;
 mod explain;
 mod exposition;
 mod fallback;
@@ -26,25 +26,22 @@ mod head;
 mod health;
 mod history;
 mod host;
-mod jobs;
 mod log_dirs;
 mod login;
 mod membership;
 mod metrics;
 mod monitoring_port;
 mod openapi;
-mod parameters;
+pub mod parameters;
 mod partitions;
 mod pools;
 mod port;
-mod queues;
-mod records;
+pub mod records;
 mod refusals;
-mod registry;
-mod route;
-mod routes;
+pub mod route;
+pub mod routes;
 mod security;
-mod server;
+pub mod server;
 mod session;
 mod site;
 mod start;
@@ -64,7 +61,6 @@ use millrace_server::state::ServerState;
 
 use login::Logins;
 pub use port::Ports;
-pub use routes::{document as openapi_document, table as routes_table};
 pub use server::Servers;
 pub use start::start;
 

@@ -15,8 +15,8 @@ use millrace_server::inbox::{COMPLETION_BOUND, MESSAGE_BOUND};
 use millrace_server::metrics::{self as names, gauge_value};
 use millrace_server::peer::handoff::SOCKET_QUEUE_BOUND;
 use millrace_server::state::{ArbiterStats, PeerState, ServerState, StorageState};
-use millrace_services::adoption::{Alarm, Alarms};
 use millrace_services::history::Scrape;
+use millrace_services::mirrors::{Alarm, Alarms};
 use millrace_services::verdict::{self, Status};
 use millrace_storage::{DetectedBy, mapped_bytes, mapped_count};
 use millrace_types::acl::Operation;
@@ -61,7 +61,7 @@ async fn render(caller: Caller) -> HttpResponse {
     names::remote_reads::sample(&caller.node.remote);
     names::quotas::sample(&caller.node.quotas, caller.state.shared.clients.in_flight.waits());
     sample_replication(&caller.state.shared);
-    sample_adoption(&Alarms::of(&caller));
+    sample_adoption(&caller.mirror_alarms());
     let scrape = Scrape::of(&caller);
     gauge!(names::LOG_DAMAGED_RANGES).set(gauge_value(scrape.corrupt_ranges));
     names::keys::sample(&caller.node);

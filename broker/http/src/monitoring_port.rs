@@ -8,6 +8,7 @@ use actix_web::{Error, HttpMessage};
 use millrace_metadata::config::MONITORING_SHOW_NAMES;
 use millrace_types::acl::{Acl, CLUSTER, Operation, ResourceType};
 
+use crate::app::Routes;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::route::RouteAccess;
@@ -17,12 +18,12 @@ use crate::{health, metrics, routes};
 const NAMES: [&str; 5] = ["topic", "group", "transactional_id", "user", "client_id"];
 
 /// Configures the routes. `is_closed` says that the Kafka protocol shows nothing to a client without a login.
-pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
+pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool, apps: &[&'static dyn Routes]) {
     let mut open = health::routes();
     open.extend(metrics::routes());
     open.iter_mut().for_each(|route| route.rule.need = RouteAccess::Nothing);
     let filter = from_fn(move |request, next| hide_names(request, next, is_closed));
-    config.service(web::scope("").wrap(filter).configure(|config| routes::behind_gate(config, open)));
+    config.service(web::scope("").wrap(filter).configure(|config| routes::behind_gate(config, open, apps)));
 }
 
 /// Whether an ACL on the cluster names the anonymous user. Rules for everybody mean those who have logged in.

@@ -55,7 +55,7 @@ impl ApiError {
     }
 
     /// The state that the checks of a request need is missing, which is a bug. The request is not served.
-    pub(super) fn unchecked() -> Self {
+    pub fn unchecked() -> Self {
         let message = "the permission for this request cannot be checked".to_owned();
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN_SERVER_ERROR", message)
     }

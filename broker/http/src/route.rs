@@ -12,15 +12,16 @@ use utoipa::__dev::{SchemaReferences, Tags};
 use utoipa::openapi::{self, HttpMethod, RefOr, Schema};
 
 /// The maximum size of a request body, in bytes.
-pub(crate) const BODY_MAX: usize = 1 << 20;
+pub const BODY_MAX: usize = 1 << 20;
 
-/// The same for the schema registry, and for a step of a restore.
-pub(crate) const REGISTRY_BODY_MAX: usize = 2 << 20;
-pub(crate) const STEP_MAX: usize = 4 << 20;
+/// The same for the schema registry.
+pub const REGISTRY_BODY_MAX: usize = 2 << 20;
+/// The maximum size of a step of a restore, in bytes. It can carry a part of an object.
+pub const STEP_MAX: usize = 4 << 20;
 
 /// The condition under which a request reaches its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RouteAccess {
+pub enum RouteAccess {
     /// The route is open to unauthenticated clients.
     Nothing,
     /// Any user may ask. The handler, or the Kafka request that it sends, checks or filters by the user's ACLs.
@@ -32,35 +33,39 @@ pub(crate) enum RouteAccess {
 }
 
 /// A handler with everything that the interface must know about it.
-pub(crate) struct Route {
+pub struct Route {
     /// The permission, the method and the path.
-    pub(crate) rule: Rule,
+    pub rule: Rule,
     /// Whether the command line may also reach it through a Kafka connection.
-    pub(crate) serves_commands: bool,
+    pub serves_commands: bool,
     /// The OpenAPI description, and the schemas that it names.
-    pub(crate) describe: Box<dyn FnOnce() -> Description>,
+    pub describe: Box<dyn FnOnce() -> Description>,
     /// Adds the handler to a router.
-    pub(crate) register: Box<dyn FnOnce(&mut ServiceConfig)>,
+    pub register: Box<dyn FnOnce(&mut ServiceConfig)>,
 }
 
 /// The requests that a route matches, and the permission that they need.
 #[derive(Debug)]
-pub(crate) struct Rule {
-    pub(crate) method: &'static str,
+pub struct Rule {
+    /// The HTTP method, in capitals.
+    pub method: &'static str,
     /// A template such as `/api/v1/topics/{name}`.
-    pub(crate) path: String,
-    pub(crate) need: RouteAccess,
+    pub path: String,
+    /// The permission.
+    pub need: RouteAccess,
 }
 
 /// The part of the OpenAPI document that belongs to one route.
-pub(crate) struct Description {
-    pub(crate) operation: openapi::path::Operation,
-    pub(crate) schemas: Vec<(String, RefOr<Schema>)>,
+pub struct Description {
+    /// The parameters and the responses.
+    pub operation: openapi::path::Operation,
+    /// The schemas that the operation names.
+    pub schemas: Vec<(String, RefOr<Schema>)>,
 }
 
 impl Route {
     /// Declares `handler`, which has the attribute `utoipa::path` and one such as `get`.
-    pub(crate) fn new<H>(handler: H, need: RouteAccess) -> Self
+    pub fn new<H>(handler: H, need: RouteAccess) -> Self
     where
         H: HttpServiceFactory + utoipa::Path + SchemaReferences + Tags<'static> + 'static,
     {
@@ -86,23 +91,23 @@ impl Route {
 
     /// Lets the command line reach the route through a Kafka connection, as that connection's user. So every Kafka client
     /// reaches it, also where the HTTP interface listens only on loopback.
-    pub(crate) fn for_commands(self) -> Self {
+    pub fn for_commands(self) -> Self {
         Self { serves_commands: true, ..self }
     }
 }
 
 /// The rules of all routes. A request that matches no rule never reaches a handler.
 #[derive(Debug)]
-pub(crate) struct Rules(pub(crate) Vec<Rule>);
+pub struct Rules(pub Vec<Rule>);
 
 impl Rules {
     /// Returns the permission that a request needs, or `None` if there is no such route.
-    pub(crate) fn need(&self, method: &str, path: &str) -> Option<RouteAccess> {
+    pub fn need(&self, method: &str, path: &str) -> Option<RouteAccess> {
         self.0.iter().find(|rule| rule.method == method && matches(&rule.path, path)).map(|rule| rule.need)
     }
 
     /// Returns the methods that `path` supports, for the `Allow` header. The list is empty for an unknown path.
-    pub(crate) fn methods(&self, path: &str) -> Vec<&'static str> {
+    pub fn methods(&self, path: &str) -> Vec<&'static str> {
         let is_served = |method: &&str| self.need(if *method == "HEAD" { "GET" } else { method }, path).is_some();
         ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].into_iter().filter(is_served).collect()
     }
@@ -129,7 +134,7 @@ pub(crate) fn without_key(path: &str) -> &str {
 }
 
 /// Returns the part of a path that `{key}` matches.
-pub(crate) fn key(path: &str) -> &str {
+pub fn key(path: &str) -> &str {
     path.splitn(7, '/').nth(6).unwrap_or_default()
 }
 
@@ -137,7 +142,7 @@ pub(crate) fn key(path: &str) -> &str {
 ///
 /// The router has decoded the path once, and a handler's parameter is decoded a second time. So `%%36%31` names the
 /// topic `a`. The permission must be checked for that name, so this function uses the handlers' decoder.
-pub(crate) fn topic(path: &str) -> String {
+pub fn topic(path: &str) -> String {
     static TOPIC: LazyLock<ResourceDef> = LazyLock::new(|| ResourceDef::prefix("/api/v1/topics/{name}"));
     let mut parameters = Path::new(path);
     TOPIC.capture_match_info(&mut parameters);

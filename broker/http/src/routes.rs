@@ -8,11 +8,15 @@
 
 use actix_web::middleware::{DefaultHeaders, from_fn};
 use actix_web::web::{self, Data, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
+use serde_json::Value;
 
+use super::app::Routes;
+use super::dialect::{self, Dialects};
 use super::error::ApiError;
 use super::openapi::{self, Describe};
 use super::parameters::{self, Declarations};
 use super::route::{Route, RouteAccess, Rules};
+use super::site::{Hosts, SitePolicy};
 use super::{fallback, gate, head, session};
 
 /// The headers of every response that does not set them itself. They keep a browser from storing a response, from
@@ -26,11 +30,10 @@ pub(super) const HEADERS: [(&str, &str); 6] = [
     ("x-frame-options", "DENY"),
 ];
 
-/// Returns all routes.
-pub(crate) fn all() -> Vec<Route> {
+/// Returns the routes of the log and of `apps`.
+#[must_use]
+pub fn all(apps: &[&'static dyn Routes]) -> Vec<Route> {
     let modules = [
-        crate::adoption::routes(),
-        crate::backup::routes(),
         crate::brokers::routes(),
         crate::console::routes(),
         crate::emergency::routes(),
@@ -38,8 +41,6 @@ pub(crate) fn all() -> Vec<Route> {
         crate::force::routes(),
         crate::force_metadata::routes(),
         crate::groups::routes(),
-        crate::queues::routes(),
-        crate::jobs::routes(),
         crate::health::routes(),
         crate::history::routes(),
         crate::log_dirs::routes(),
@@ -48,7 +49,6 @@ pub(crate) fn all() -> Vec<Route> {
         crate::openapi::routes(),
         crate::partitions::routes(),
         crate::records::routes(),
-        crate::registry::routes(),
         crate::security::acls::routes(),
         crate::security::quotas::routes(),
         crate::security::users::routes(),
@@ -58,13 +58,13 @@ pub(crate) fn all() -> Vec<Route> {
         crate::topics::routes(),
         crate::verdict::routes(),
     ];
-    modules.into_iter().flatten().collect()
+    apps.iter().map(|app| app.routes()).chain(modules).flatten().collect()
 }
 
 /// Returns all routes as a Markdown table, ordered by path.
 #[must_use]
-pub fn table() -> String {
-    let mut routes = all();
+pub fn table(apps: &[&'static dyn Routes]) -> String {
+    let mut routes = all(apps);
     routes.sort_by(|a, b| a.rule.path.cmp(&b.rule.path));
     let mut text = String::from("| method and path | result | success | needs |\n| --- | --- | --- | --- |\n");
     for Route { rule, describe, .. } in routes {
@@ -83,19 +83,25 @@ pub fn table() -> String {
     text
 }
 
-/// Returns the OpenAPI document as JSON.
+/// Returns the OpenAPI document.
 #[must_use]
-pub fn document() -> String {
-    format!("{:#}", openapi::describe(all()))
+pub fn document(apps: &[&'static dyn Routes]) -> Value {
+    openapi::describe(all(apps), &patches(apps))
+}
+
+/// Returns the patches of the OpenAPI document.
+#[must_use]
+pub fn patches(apps: &[&'static dyn Routes]) -> Vec<&'static str> {
+    openapi::PATCHES.into_iter().chain(apps.iter().filter_map(|app| app.openapi_patch())).collect()
 }
 
 /// Configures all routes.
-pub(super) fn configure(config: &mut ServiceConfig) {
-    behind_gate(config, all());
+pub(super) fn configure(config: &mut ServiceConfig, apps: &[&'static dyn Routes]) {
+    behind_gate(config, all(apps), apps);
 }
 
-/// Configures `routes`, behind the checks of [`gate`] and [`parameters`].
-pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
+/// Configures `routes`, behind the dialects of `apps` and the checks of [`gate`] and [`parameters`].
+pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>, apps: &[&'static dyn Routes]) {
     let mut rules = Vec::new();
     let mut handlers = Vec::new();
     let mut declarations = Declarations::default();
@@ -105,11 +111,14 @@ pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
         handlers.push(route.register);
     }
     config.app_data(declarations);
-    config.app_data(Data::new(Rules(rules))).app_data(Data::new(Describe(|| openapi::describe(all()))));
+    config.app_data(Data::new(Rules(rules)));
+    config.app_data(Dialects(apps.iter().copied().filter_map(Routes::dialect).collect()));
+    let apps = apps.to_vec();
+    config.app_data(Data::new(Describe(Box::new(move || document(&apps)))));
     let all = web::scope("")
         .wrap(from_fn(parameters::admit))
         .wrap(from_fn(gate::admit))
-        .wrap(from_fn(crate::registry::translate))
+        .wrap(from_fn(dialect::translate))
         .wrap(from_fn(head::as_get))
         .wrap(from_fn(crate::transcript::record))
         .wrap(HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add))
@@ -123,6 +132,12 @@ pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
 }
 
 /// Configures the routes that the command line reaches through a Kafka connection.
-pub(super) fn configure_commands(config: &mut ServiceConfig) {
-    behind_gate(config, all().into_iter().filter(|route| route.serves_commands).collect());
+pub(super) fn configure_commands(config: &mut ServiceConfig, apps: &[&'static dyn Routes]) {
+    behind_gate(config, all(apps).into_iter().filter(|route| route.serves_commands).collect(), apps);
+}
+
+/// Configures all routes as on loopback, but without a broker behind them. Tests use this.
+pub fn configure_without_broker(config: &mut ServiceConfig, apps: &[&'static dyn Routes]) {
+    let site = SitePolicy { hosts: Hosts::Loopback, ..SitePolicy::of_monitoring() };
+    configure(config.app_data(Data::new(site)), apps);
 }

@@ -10,13 +10,13 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_services::backup::{Loss, UndoOutlook, ends_tiering, undo_outlook};
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
 use millrace_services::input;
 use millrace_services::partitions::metadata;
 use millrace_services::topic_list::TopicSummary;
+use millrace_services::undo::{Loss, UndoOutlook, ends_tiering};
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -176,7 +176,7 @@ async fn alter(
     let mut undo = None;
     if let Some(settings) = settings {
         if settings.iter().any(|(key, value)| ends_tiering(key, value.as_deref())) {
-            undo = undo_outlook(caller.user.clone(), name.to_string(), Loss::RemoteRecords, None).await;
+            undo = caller.undo_outlook(&name, Loss::RemoteRecords, None).await;
         }
         let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         configs::alter_topic(&caller, &name, settings).await.map_err(ApiError)?;
@@ -207,7 +207,7 @@ async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> R
         (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
-    let undo = undo_outlook(caller.user.clone(), name.to_string(), Loss::Topic, None).await;
+    let undo = caller.undo_outlook(&name, Loss::Topic, None).await;
     let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = caller.call(&request, 6).await?;
@@ -228,7 +228,7 @@ async fn with_undo(
 ) -> HttpResponseBuilder {
     let Some(mut undo) = undo else { return response };
     if undo.folder.is_some() {
-        let last = undo_outlook(caller.user.clone(), name.to_owned(), loss, undo.folder.clone()).await;
+        let last = caller.undo_outlook(name, loss, undo.folder.clone()).await;
         undo = last.filter(|last| last.possible.is_some()).unwrap_or(undo);
     }
     response.insert_header(("millrace-undo", undo.message));

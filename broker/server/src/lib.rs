@@ -21,7 +21,6 @@ mod listener;
 pub mod logging;
 mod login_workers;
 pub mod metrics;
-pub mod mirror;
 pub mod net;
 mod oauth;
 mod outdated_records;

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use millrace_node::FrontState;
 
+use crate::app::{Installed, Service};
 use crate::caller::{Caller, Options, Question, Services, States};
 use crate::capacity::Capacity;
 use crate::host::ServiceHost;
 
 /// Returns the handlers of all questions that brokers ask each other.
-fn questions() -> Vec<Question> {
+fn questions(apps: &[&dyn Service]) -> Vec<Question> {
     let modules = [
-        crate::adoption::questions(),
-        crate::backup::questions(),
-        crate::backup::continuity::questions(),
         crate::broker_details::questions(),
         crate::console_sessions::questions(),
         crate::history::questions(),
@@ -22,38 +20,43 @@ fn questions() -> Vec<Question> {
         crate::tiers::questions(),
         crate::undrain::questions(),
         crate::verdict::questions(),
-        crate::registry::questions(),
     ];
-    modules.into_iter().flatten().collect()
+    let of_apps = apps.iter().map(|app| app.questions());
+    modules.into_iter().chain(of_apps).flatten().collect()
 }
 
-/// Creates the services of a broker, and returns the broker as their caller.
-pub fn create(host: Arc<dyn ServiceHost>, node: Arc<FrontState>, options: Options) -> Caller {
+/// Creates the services of a broker with those of `apps`, and returns the broker as their caller.
+pub fn create(
+    host: Arc<dyn ServiceHost>,
+    node: Arc<FrontState>,
+    options: Options,
+    apps: Vec<&'static dyn Service>,
+) -> Caller {
     let records = Capacity::new(&host, &node, options.connections, options.record_threads);
-    Caller::of_broker(Arc::new(Services {
-        host,
-        node,
-        records,
-        options,
-        questions: questions(),
-        states: States::default(),
-    }))
+    let questions = questions(&apps);
+    let states = States::default();
+    let broker = Caller::of_broker(Arc::new(Services { host, node, records, options, questions, states }));
+    broker.state::<Installed>().0.get_or_init(|| apps);
+    broker
 }
 
-/// Starts the backups and the registry, which end with the calling thread, and waits for `stopped`.
+/// Starts the tasks of the applications, which end with the calling thread, and waits for `stopped`.
 pub fn run(broker: Caller, stopped: LocalBoxFuture<'static, ()>) -> LocalBoxFuture<'static, ()> {
     Box::pin(async move {
-        broker.host.spawn(Box::pin(crate::backup::run(broker.clone())));
-        broker.host.spawn(Box::pin(crate::registry::run(broker.clone())));
+        for task in broker.apps().flat_map(|app| app.tasks(&broker)) {
+            broker.host.spawn(task);
+        }
         stopped.await;
-        crate::adoption::cancel_job(&broker);
+        for app in broker.apps() {
+            app.stop(&broker);
+        }
     })
 }
 
-/// The same for the history, the topics of queues and the executor of adoption. A round over thousands of topics takes
-/// long, so the calling thread must not answer other brokers.
+/// The same for the history and the slow tasks. The calling thread must not answer other brokers.
 pub fn run_slow(broker: Caller, stopped: LocalBoxFuture<'static, ()>) -> LocalBoxFuture<'static, ()> {
-    broker.host.spawn(Box::pin(crate::queues::bind::run(broker.clone())));
-    broker.host.spawn(Box::pin(crate::adoption::run(broker.clone())));
+    for task in broker.apps().flat_map(|app| app.slow_tasks(&broker)) {
+        broker.host.spawn(task);
+    }
     Box::pin(crate::history::run(broker, stopped))
 }

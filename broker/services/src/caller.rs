@@ -60,7 +60,7 @@ type Handler = dyn Fn(Caller, Bytes) -> LocalBoxFuture<'static, Result<Bytes, Se
 
 /// A kind of question with its handler. The handler gets the asking user as its [`Caller`], and checks that user's
 /// ACLs. It shares its thread with others, so it must not block. It is dropped if the asker gives up.
-pub(crate) struct Question {
+pub struct Question {
     pub(crate) kind: &'static str,
     pub(crate) is_guarded: bool,
     pub(crate) handler: Box<Handler>,
@@ -88,7 +88,8 @@ impl Caller {
         Self { services, requester, is_admitted: true, request: String::new(), agent: String::new() }
     }
 
-    pub(crate) fn as_broker(&self) -> Self {
+    /// The broker itself, to which no ACL applies.
+    pub fn as_broker(&self) -> Self {
         Self::of_broker(Arc::clone(&self.services))
     }
 
@@ -98,7 +99,7 @@ impl Caller {
     }
 
     /// Returns the broker's one value of type `T`. So each service has its state, and this file knows no service.
-    pub(crate) fn state<T: Any + Default + Send + Sync>(&self) -> &T {
+    pub fn state<T: Any + Default + Send + Sync>(&self) -> &T {
         let mut link = &self.states;
         loop {
             let (state, next) = link.0.get_or_init(|| (Box::new(T::default()), Box::default()));
@@ -132,7 +133,7 @@ impl Caller {
     }
 
     /// Whether the schema registry is on. The cluster can switch it while the broker runs.
-    pub(crate) fn has_registry(&self) -> bool {
+    pub fn has_registry(&self) -> bool {
         self.node.directory.image().defaults().schema_registry
     }
 
@@ -175,23 +176,18 @@ impl Caller {
     }
 
     /// Sends a Kafka request to one of the cluster's brokers, which may be this one, in the caller's name.
-    pub(crate) async fn ask<R: Request>(
-        &self,
-        to: BrokerId,
-        request: &R,
-        version: i16,
-    ) -> Result<R::Response, ServiceError> {
+    pub async fn ask<R: Request>(&self, to: BrokerId, request: &R, version: i16) -> Result<R::Response, ServiceError> {
         self.ask_within(to, request, version, self.timeout(to, R::KEY)).await
     }
 
     /// The usual time limit of a request.
-    pub(crate) fn timeout(&self, to: BrokerId, api_key: i16) -> Duration {
+    pub fn timeout(&self, to: BrokerId, api_key: i16) -> Duration {
         let is_awaited = to != self.me() && !self.requester.principal.is_broker();
         if is_awaited && is_describing_api(&api_key.to_be_bytes()) { DESCRIBE_TIMEOUT } else { CALL_TIMEOUT }
     }
 
     /// Like [`Self::ask`], with a time limit of the caller's choice. Dropping the future cancels the request.
-    pub(crate) async fn ask_within<R: Request>(
+    pub async fn ask_within<R: Request>(
         &self,
         to: BrokerId,
         request: &R,

@@ -15,14 +15,15 @@ use crate::error::{ServiceError, StatusCode};
 use crate::host::{RequestContext, Requester, ServiceHost};
 
 /// Asks in the name of a caller.
-pub(crate) struct CallerClient<'a> {
+pub struct CallerClient<'a> {
     pub(crate) caller: &'a Caller,
     /// Replaces the time limit of [`Caller::ask`].
-    pub(crate) timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
 }
 
 impl<'a> CallerClient<'a> {
-    pub(crate) const fn new(caller: &'a Caller) -> Self {
+    /// A client with the usual time limits.
+    pub const fn new(caller: &'a Caller) -> Self {
         Self { caller, timeout: None }
     }
 }

@@ -52,10 +52,14 @@ const POOL_BYTES: usize = 256 << 20;
 
 /// The purpose of a [`Place`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
+    /// A search in records.
     Search,
+    /// A tail or a watch.
     Tail,
+    /// A timeline.
     Timeline,
+    /// A page of keys.
     List,
     /// An acquire that waits for a lock. Renewals and releases need no place.
     Acquire,
@@ -106,17 +110,18 @@ pub struct Place {
 }
 
 impl Place {
-    pub(crate) const fn bytes(&self) -> usize {
+    /// The memory that the place has.
+    pub const fn bytes(&self) -> usize {
         self.charge.amount()
     }
 
     /// The size of the pool.
-    pub(crate) fn pool_bytes(&self) -> usize {
+    pub fn pool_bytes(&self) -> usize {
         self.charge.account().pool().size()
     }
 
     /// As [`Self::set`] for an answer that can be asked for again. Fails with 429 if it does not fit.
-    pub(crate) fn fit(&mut self, bytes: usize) -> Result<(), ServiceError> {
+    pub fn fit(&mut self, bytes: usize) -> Result<(), ServiceError> {
         grow_to(&mut self.charge, bytes).map_err(|full| too_many(&full))?;
         self.set(bytes);
         Ok(())
@@ -137,7 +142,8 @@ impl Drop for Place {
 }
 
 impl RenderedBody {
-    pub(crate) fn new(mut json: String, mut place: Place) -> Result<Self, ServiceError> {
+    /// Charges `json` to `place` until the client has read it.
+    pub fn new(mut json: String, mut place: Place) -> Result<Self, ServiceError> {
         json.shrink_to_fit();
         place.fit(json.len())?;
         Ok(Self { json, place })
@@ -213,7 +219,7 @@ impl Capacity {
     }
 
     /// Takes a place, or fails with 429. Only memory is waited for, since tails and acquires do not end soon.
-    pub(crate) async fn take(&self, user: &Requester, purpose: Purpose) -> Result<Place, ServiceError> {
+    pub async fn take(&self, user: &Requester, purpose: Purpose) -> Result<Place, ServiceError> {
         let charge = match purpose {
             Purpose::Tail => self.account(Kind::Tails, user).take(1),
             Purpose::Acquire => self.account(Kind::LockWaits, user).take(1),

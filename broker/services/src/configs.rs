@@ -138,7 +138,7 @@ pub async fn alter_topic(
 }
 
 /// Sets and removes settings of a group, or only checks them.
-pub(crate) async fn alter_group(
+pub async fn alter_group(
     caller: &Caller,
     id: &str,
     changes: BTreeMap<String, Option<String>>,

@@ -4,7 +4,6 @@ use std::fmt;
 
 use futures_util::future::LocalBoxFuture;
 use millrace_metadata::ItemError;
-use millrace_mirror::error::Error;
 use millrace_protocol::conditional::{Condition, Unmet};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{ErrorCode, Principal};
@@ -48,7 +47,7 @@ pub struct ServiceError {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ErrorBody {
     /// Name of the error, such as `UNKNOWN_TOPIC_OR_PARTITION`; Kafka's name where there is one.
-    pub(crate) error: String,
+    pub error: String,
     /// A description for people.
     message: String,
     /// With status 412, the first condition that does not hold.
@@ -86,7 +85,7 @@ impl ServiceError {
     }
 
     /// The ACLs do not allow an operation.
-    pub(crate) fn denied(principal: &Principal, operation: Operation, kind: ResourceType, name: &str) -> Self {
+    pub fn denied(principal: &Principal, operation: Operation, kind: ResourceType, name: &str) -> Self {
         let resource = match kind {
             ResourceType::Cluster => "the cluster".to_owned(),
             _ => format!("{} {name}", kind.name().to_ascii_lowercase()),
@@ -101,7 +100,7 @@ impl ServiceError {
     }
 
     /// Adds a line to the description.
-    pub(crate) fn with_line(mut self, line: &str) -> Self {
+    pub fn with_line(mut self, line: &str) -> Self {
         self.body.message = format!("{}\n  {line}", self.body.message);
         self
     }
@@ -212,25 +211,6 @@ impl From<Unmet> for ServiceError {
         let mut error = Self::new(StatusCode::PRECONDITION_FAILED, "CONDITION_FAILED", unmet.to_string());
         error.body.condition = Some(Box::new(FailedCondition { kind: kind.to_owned(), record, expected, found }));
         error
-    }
-}
-
-impl From<Error> for ServiceError {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Source(_) => Self::new(StatusCode::BAD_GATEWAY, "SOURCE_FAILED", error.to_string()),
-            Error::Forbidden(..) => {
-                Self::new(StatusCode::BAD_GATEWAY, "SOURCE_AUTHORIZATION_FAILED", error.to_string())
-            }
-            Error::Invalid(_) => Self::bad(&error),
-            Error::NoLink => Self::new(StatusCode::CONFLICT, "NO_LINK", error.to_string()),
-            Error::UnderWay => Self::new(StatusCode::CONFLICT, "UNDER_WAY", error.to_string()),
-            Error::Refused(conditions) => Self::new(StatusCode::CONFLICT, "ADOPTION_REFUSED", conditions.join("\n")),
-            Error::Here(error) if error.code == ErrorCode::UnknownTopicOrPartition => {
-                Self::missing(error.code, error.message)
-            }
-            Error::Here(error) => Self::of_membership(error),
-        }
     }
 }
 

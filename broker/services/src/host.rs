@@ -9,8 +9,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use kafka_protocol::protocol::Request;
 use millrace_cluster::concern::Concern;
-use millrace_host::{Brokers, Host, Pool};
-use millrace_mirror::report::Report;
+use millrace_host::{Host, Pool};
 use millrace_node::audit::AuditEvent;
 use millrace_storage::Disk;
 use millrace_types::{BrokerId, DirectoryId, Instant, Principal};
@@ -73,9 +72,6 @@ pub trait ServiceHost: Host + Send + Sync {
         is_guarded: bool,
         body: Bytes,
     ) -> Reply<'a, Bytes>;
-    /// Connects to another cluster. With `cluster_id`, it must be that one. The error is a text for the operator.
-    fn connect(&self, addresses: &[String], cluster_id: Option<&str>) -> Result<Box<dyn Brokers>, String>;
-
     /// The data directory.
     fn disk(&self) -> Arc<dyn Disk>;
     /// Starts a call of the remote store that has its own receiver.
@@ -102,15 +98,13 @@ pub trait ServiceHost: Host + Send + Sync {
     fn connections(&self) -> usize;
     /// The id, the user and the address of the `count` clients with the most connections, and the number of these.
     fn busiest_clients(&self, count: usize) -> Vec<([String; 3], usize)>;
-    /// The adopted partitions that this broker leads.
-    fn mirror_reports(&self) -> Vec<Report>;
     /// The 99th percentile of the times of Produce requests since the last call.
     fn take_produce_p99(&self) -> Option<Duration>;
 }
 
 impl dyn ServiceHost + '_ {
     /// Returns `None` if `work` takes longer than `time`.
-    pub(crate) async fn within<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn within<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(work), self.sleep(time)).await {
             Either::Left((result, _)) => Some(result),
             Either::Right(_) => None,
@@ -118,11 +112,7 @@ impl dyn ServiceHost + '_ {
     }
 
     /// Queues `job` at once. It is skipped if the future is dropped before its turn.
-    pub(crate) fn work<T: Send + 'static>(
-        &self,
-        pool: Pool,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Reply<'static, T> {
+    pub fn work<T: Send + 'static>(&self, pool: Pool, job: impl FnOnce() -> T + Send + 'static) -> Reply<'static, T> {
         let result = millrace_host::work(self, pool, job);
         let dropped = "the broker has no thread for this work; its log has the cause";
         Box::pin(async move { result.await.ok_or_else(|| ServiceError::internal(dropped.to_owned())) })

@@ -108,7 +108,8 @@ pub fn settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, S
 /// Changes of settings, by key. `None` removes a setting.
 pub type Changes = BTreeMap<String, Option<String>>;
 
-pub(crate) fn changes<'de, D: Deserializer<'de>>(from: D) -> Result<Changes, D::Error> {
+/// Reads settings, of which a `null` removes its key.
+pub fn changes<'de, D: Deserializer<'de>>(from: D) -> Result<Changes, D::Error> {
     optional_changes(from).map(Option::unwrap_or_default)
 }
 

@@ -1,5 +1,5 @@
-//! The services of a broker beside the Kafka protocol: adoption, backups, health, history, lag, the schema registry,
-//! and the search in records.
+//! The services of a broker beside the Kafka protocol: health, history, lag, and the search in records. An application
+//! adds its own through [`app::Service`].
 //!
 //! They reach clocks, threads, files and other brokers only through [`host::ServiceHost`]. Each acts in the name of a
 //! [`caller::Caller`], whose ACLs apply.
@@ -17,9 +17,8 @@
 
 #![forbid(unsafe_code)]
 
-pub mod adoption;
+pub mod app;
 pub mod background;
-pub mod backup;
 pub mod broker_details;
 pub mod bundle;
 pub mod caller;
@@ -37,29 +36,32 @@ pub mod groups;
 pub mod history;
 pub mod host;
 pub mod input;
-mod lag;
-mod letters;
+pub mod lag;
+pub mod mirrors;
 pub mod missing;
 pub mod moving;
-mod offsets;
+pub mod offsets;
 pub mod operation;
 pub mod paging;
 pub mod partitions;
 mod position;
 pub mod questions;
-pub mod queues;
 pub mod records;
-pub mod registry;
-mod schema_pages;
+pub mod schemas;
 pub mod sizes;
 pub mod status;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod tiers;
 pub mod time;
 pub mod topic_list;
 pub mod trim;
-mod turns;
+pub mod turns;
+pub mod undo;
 pub mod undrain;
 mod unmovable;
 pub mod verdict;
+
+pub use lag::sample::QueueSample;

@@ -9,13 +9,13 @@ use crate::caller::Caller;
 use crate::caller_client::CallerClient;
 
 /// Partition indexes, by topic name.
-pub(super) type Partitions = BTreeMap<String, Vec<i32>>;
+pub type Partitions = BTreeMap<String, Vec<i32>>;
 /// Offsets by topic and partition.
 pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
 /// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left
 /// out.
-pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64) -> Offsets {
+pub async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64) -> Offsets {
     let directory = &caller.node.directory;
     let brokers = &CallerClient::new(caller);
     let image = directory.image();

@@ -28,24 +28,25 @@ pub struct Paging {
 
 /// The field by which a list is sorted, and the direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Order {
-    pub(crate) field: &'static str,
+pub struct Order {
+    /// The field by which the rows are sorted.
+    pub field: &'static str,
     pub(crate) descends: bool,
 }
 
 impl Paging {
     /// Sets the `limit` of a request that has none.
-    pub(crate) fn with_default_limit(self, limit: usize) -> Self {
+    pub fn with_default_limit(self, limit: usize) -> Self {
         Self { limit: self.limit.or(Some(limit)), ..self }
     }
 
     /// Whether the row with this name passes `q`.
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.q.as_deref().is_none_or(|text| name.to_lowercase().contains(&text.trim().to_lowercase()))
     }
 
     /// Returns the order that `sort` names among `fields`. The first field is the default.
-    pub(crate) fn order(&self, fields: &[&'static str]) -> Result<Order, ServiceError> {
+    pub fn order(&self, fields: &[&'static str]) -> Result<Order, ServiceError> {
         let text = self.sort.as_deref().unwrap_or_default().trim();
         let name = text.strip_prefix('-').unwrap_or(text);
         let field = fields.iter().copied().find(|field| text.is_empty() || field.eq_ignore_ascii_case(name));
@@ -54,7 +55,7 @@ impl Paging {
     }
 
     /// Cuts the page out of the sorted `rows`.
-    pub(crate) fn page<T>(&self, rows: Vec<T>) -> Result<Vec<T>, ServiceError> {
+    pub fn page<T>(&self, rows: Vec<T>) -> Result<Vec<T>, ServiceError> {
         if self.limit.is_some_and(|limit| limit > LIMIT_MAX) {
             return Err(ServiceError::bad(&format!("`limit` is at most {LIMIT_MAX}; use `offset` for the next rows")));
         }
@@ -64,7 +65,7 @@ impl Paging {
 
 impl Order {
     /// Compares the values of two rows. An unknown value comes last in either direction.
-    pub(crate) fn compare<T: PartialOrd>(self, a: Option<T>, b: Option<T>) -> Ordering {
+    pub fn compare<T: PartialOrd>(self, a: Option<T>, b: Option<T>) -> Ordering {
         // NaN counts as unknown, since sorting needs a total order.
         let known = |value: Option<T>| value.filter(|value| value.partial_cmp(value).is_some());
         match (known(a), known(b)) {

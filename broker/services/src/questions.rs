@@ -1,7 +1,7 @@
 //! Questions: calls to a handler of this crate on any broker, for jobs that have no Kafka request.
 //!
 //! To answer an HTTP request, a broker may have to call a particular other broker. Such a call carries a Kafka request,
-//! or a *question*: an internal request for one of the handlers in `broker/services/src/background.rs`. It names the
+//! or a *question*: an internal request for one of the handlers that `broker/services/src/background.rs` collects. It names the
 //! user on whose behalf it is made. The receiver applies its own ACLs to that user, within the limits of its trust. It
 //! serves these calls even if its own HTTP port, `admin.listener`, is off. Tasks in `broker/server/src/calls/` make
 //! these calls, so the simulator does not run them.
@@ -38,10 +38,7 @@ use crate::host::RequestContext;
 
 impl Question {
     /// Declares a question that reveals no record or schema, and changes nothing. Brokers always relay it.
-    pub(crate) fn describing<F>(
-        kind: &'static str,
-        handler: impl Fn(Caller, Bytes) -> F + Send + Sync + 'static,
-    ) -> Self
+    pub fn describing<F>(kind: &'static str, handler: impl Fn(Caller, Bytes) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Bytes, ServiceError>> + 'static,
     {
@@ -50,7 +47,7 @@ impl Question {
 
     /// Declares any other question. Brokers relay it only if an unauthenticated client on the peer port gains nothing
     /// by it.
-    pub(crate) fn guarded<F>(kind: &'static str, handler: impl Fn(Caller, Bytes) -> F + Send + Sync + 'static) -> Self
+    pub fn guarded<F>(kind: &'static str, handler: impl Fn(Caller, Bytes) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Bytes, ServiceError>> + 'static,
     {
@@ -60,12 +57,12 @@ impl Question {
 
 impl Caller {
     /// Asks the handler of `kind` on one of the cluster's brokers, which may be this one, in the caller's name.
-    pub(crate) async fn question(&self, to: BrokerId, kind: &str, body: Bytes) -> Result<Bytes, ServiceError> {
+    pub async fn question(&self, to: BrokerId, kind: &str, body: Bytes) -> Result<Bytes, ServiceError> {
         self.question_within(to, kind, body, CALL_TIMEOUT).await
     }
 
     /// Like [`Self::question`], with a time limit of the caller's choice.
-    pub(crate) async fn question_within(
+    pub async fn question_within(
         &self,
         to: BrokerId,
         kind: &str,
@@ -115,6 +112,6 @@ pub fn to_json(value: &impl Serialize) -> Bytes {
 }
 
 /// Decodes a question or an answer.
-pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
+pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
     serde_json::from_slice(bytes).map_err(|error| ServiceError::internal(format!("a message between brokers: {error}")))
 }

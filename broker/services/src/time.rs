@@ -37,7 +37,7 @@ pub enum Time {
 
 impl Time {
     /// Returns the milliseconds since 1970. An error names `field`.
-    pub(crate) fn resolve(&self, field: &str, now: i64) -> Result<i64, ServiceError> {
+    pub fn resolve(&self, field: &str, now: i64) -> Result<i64, ServiceError> {
         match self {
             Self::Milliseconds(number) => milliseconds(field, *number),
             Self::Text(text) => parse(text, now).map_err(|reason| ServiceError::bad(&format!("{field}: {reason}"))),

@@ -11,15 +11,16 @@ use crate::caller::Caller;
 
 /// Lets `EACH` requests of an owner pass at a time. The pools of connections bound those that wait.
 #[derive(Default)]
-pub(crate) struct Turns<const EACH: usize>(Mutex<BTreeMap<Owner, Weak<Semaphore>>>);
+pub struct Turns<const EACH: usize>(Mutex<BTreeMap<Owner, Weak<Semaphore>>>);
 
-pub(crate) fn owner(caller: &Caller) -> Owner {
+/// The owner to which the pools charge the caller's requests.
+pub fn owner(caller: &Caller) -> Owner {
     caller.node.directory.image().client_owner(&caller.requester.principal, &caller.requester.host)
 }
 
 impl<const EACH: usize> Turns<EACH> {
     /// Waits for a turn, which lasts until the result is dropped.
-    pub(crate) async fn take(&self, caller: &Caller) -> Option<OwnedSemaphorePermit> {
+    pub async fn take(&self, caller: &Caller) -> Option<OwnedSemaphorePermit> {
         self.of(owner(caller)).acquire_owned().await.ok()
     }
 

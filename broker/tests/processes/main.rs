@@ -10,8 +10,6 @@ mod access;
 mod admin_http;
 mod admin_http_cluster;
 mod admin_login;
-mod adopted_transactions;
-mod adoption;
 mod bad_partitions;
 mod broker_calls;
 mod check;
@@ -41,23 +39,19 @@ mod garbage_requests;
 #[cfg(target_os = "linux")]
 mod growth;
 mod healing;
-mod http_keys;
 mod http_parameters;
 mod idle_groups;
 mod idle_log;
 mod initial_topics;
-mod jobs;
+mod interfaces;
 mod join;
 mod kill_while_producing;
 mod kinds;
-mod kv_client;
 mod lag;
 mod lasting_faults;
 mod levelling;
-mod locks;
 mod login;
 mod lost_markers;
-mod lost_schemas;
 mod majority;
 mod memory;
 mod mistakes;
@@ -68,18 +62,13 @@ mod peers;
 mod policy;
 mod portable;
 mod promises;
-mod queues;
 mod quotas;
 mod reassign;
 mod records;
 mod redundancy;
-mod registry;
 mod remedies;
-mod remote_check;
-mod remote_restore;
 mod reopening;
 mod repair;
-mod restore_points;
 mod restored;
 mod secure;
 mod secured_client;
@@ -95,8 +84,41 @@ mod tiered;
 mod tiered_keeper;
 mod tiered_reads;
 mod tls;
-mod undo;
-mod undo_choices;
 mod users;
 mod wiped;
 mod witness;
+
+// Each application keeps its tests in its own folder.
+
+#[path = "../../../apps/registry/tests/processes/lost_schemas.rs"]
+mod lost_schemas;
+#[path = "../../../apps/registry/tests/processes/registry.rs"]
+mod registry;
+
+#[path = "../../../apps/backup/tests/processes/remote_check.rs"]
+mod remote_check;
+#[path = "../../../apps/backup/tests/processes/remote_restore.rs"]
+mod remote_restore;
+#[path = "../../../apps/backup/tests/processes/restore_points.rs"]
+mod restore_points;
+#[path = "../../../apps/backup/tests/processes/undo.rs"]
+mod undo;
+#[path = "../../../apps/backup/tests/processes/undo_choices.rs"]
+mod undo_choices;
+
+#[path = "../../../apps/adoption/tests/processes/adopted_transactions.rs"]
+mod adopted_transactions;
+#[path = "../../../apps/adoption/tests/processes/adoption.rs"]
+mod adoption;
+
+#[path = "../../../apps/queues/tests/processes/jobs/mod.rs"]
+mod jobs;
+#[path = "../../../apps/queues/tests/processes/queues.rs"]
+mod queues;
+
+#[path = "../../../apps/keys/tests/processes/http_keys.rs"]
+mod http_keys;
+#[path = "../../../apps/keys/tests/processes/kv_client.rs"]
+mod kv_client;
+#[path = "../../../apps/keys/tests/processes/locks.rs"]
+mod locks;

@@ -16,6 +16,7 @@
 mod acceptor_choice;
 pub mod acl_flaws;
 pub mod adoption;
+pub mod application;
 mod apply;
 mod ballot;
 mod broker;

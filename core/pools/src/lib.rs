@@ -4,10 +4,12 @@
 
 #![forbid(unsafe_code)]
 
+mod json;
 mod kind;
 mod owner;
 mod pool;
 
+pub use json::{json_values, outside_strings};
 pub use kind::{Kind, Unit, WhenFull};
 pub use owner::Owner;
 pub use pool::{Account, Charge, Full, Pool, Pools, Usage};

@@ -1,4 +1,4 @@
-//! The ranges of schema ids that a cluster has used (`broker/services/src/registry/id_ranges.rs`).
+//! The ranges of schema ids that a cluster has used (`apps/registry/src/service/id_ranges.rs`).
 
 use std::collections::BTreeSet;
 

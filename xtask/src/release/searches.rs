@@ -29,6 +29,16 @@ const ONCE: Need = Need { total: 1, current: 1 };
 /// The folders that neither the simulator nor a fuzz target links.
 const NOT_SIMULATED: &[&str] = &[
     ":!.ci",
+    ":!apps/adoption/src",
+    ":!apps/adoption/tests",
+    ":!apps/backup/src",
+    ":!apps/backup/tests",
+    ":!apps/keys/src",
+    ":!apps/keys/tests",
+    ":!apps/queues/src",
+    ":!apps/queues/tests",
+    ":!apps/registry/src",
+    ":!apps/registry/tests",
     ":!bench",
     ":!broker/build.rs",
     ":!broker/cli",

@@ -66,7 +66,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
         "applications",
         &[
             "core/coordinator",
-            "apps/adoption/core",
+            "apps/adoption",
             "core/node/src/api",
             "core/*transaction*",
             "broker/*adopt*",

@@ -13,6 +13,10 @@ const CORES: &[&str] = &[
     "apps/backup/core/",
     "client/src/core/",
     "broker/services/",
+    "apps/adoption/src/service/",
+    "apps/backup/src/service/",
+    "apps/queues/src/service/",
+    "apps/registry/src/service/",
 ];
 /// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
 /// disk latency.
@@ -37,6 +41,11 @@ const TERMINALS: &[&str] = &[
     "broker/src/main.rs",
     "broker/src/process.rs",
     "broker/cli/src/",
+    "apps/adoption/src/commands/",
+    "apps/backup/src/commands/",
+    "apps/keys/src/commands/",
+    "apps/queues/src/commands/",
+    "apps/registry/src/commands/",
     "testing/kit/src/broker.rs",
     "bench/",
     "testing/driver/",
@@ -47,8 +56,8 @@ const TERMINALS: &[&str] = &[
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
 const POLLS: &[&str] = &[
-    "broker/cli/src/backup.rs",
-    "broker/cli/src/restore/from_store.rs",
+    "apps/backup/src/commands/backup.rs",
+    "apps/backup/src/commands/restore/from_store.rs",
     "broker/stores/src/progress.rs",
     "testing/kit/src/waiting.rs",
     "bench/",

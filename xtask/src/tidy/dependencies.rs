@@ -1,5 +1,7 @@
 //! Checks each crate's dependencies against an allow list. The list always restricts workspace crates. For the
 //! deterministic crates and `storage`, it also restricts external crates.
+//!
+//! No crate of the log may use a crate of an application. Only the binary and the simulator bring them together.
 
 use std::collections::BTreeMap;
 
@@ -186,8 +188,7 @@ const RULES: &[Rule] = &[
     Rule {
         name: "services",
         uses: &[
-            "backup", "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node",
-            "client", "host", "mirror", "schemas",
+            "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "host",
         ],
         others: None,
     },
@@ -197,23 +198,38 @@ const RULES: &[Rule] = &[
         name: "http",
         uses: &[
             "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client",
-            "schemas", "mirror", "server", "host", "services",
+            "server", "host", "services",
         ],
         others: None,
     },
     Rule {
         name: "cli",
         uses: &[
-            "backup", "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas",
-            "stores", "server", "services",
+            "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "stores", "server",
+            "services",
         ],
         others: None,
     },
     Rule {
         name: "broker",
         uses: &[
-            "types", "pools", "protocol", "metadata", "storage", "cluster", "node", "client", "kit", "server", "http",
+            "types",
+            "pools",
+            "protocol",
+            "metadata",
+            "storage",
+            "cluster",
+            "node",
+            "client",
+            "kit",
+            "server",
+            "http",
             "cli",
+            "app-adoption",
+            "app-backup",
+            "app-keys",
+            "app-queues",
+            "app-registry",
         ],
         others: None,
     },
@@ -232,13 +248,17 @@ const RULES: &[Rule] = &[
             "cluster",
             "node",
             "client",
-            "mirror",
             "stores",
             "kit",
-            "host",
         ],
         others: None,
     },
+    // The plan of an adoption reads the source's schemas, and a redrive reads the time in the path of a restore point.
+    Rule { name: "app-adoption", uses: &["mirror", "schemas", "app-registry"], others: None },
+    Rule { name: "app-backup", uses: &["backup"], others: None },
+    Rule { name: "app-keys", uses: &[], others: None },
+    Rule { name: "app-queues", uses: &["backup"], others: None },
+    Rule { name: "app-registry", uses: &["schemas"], others: None },
     Rule { name: "client", uses: &["types", "protocol", "fake"], others: None },
     Rule { name: "support", uses: &["types"], others: Some(&[]) },
     Rule { name: "fake", uses: &["types", "protocol"], others: None },
@@ -268,7 +288,13 @@ const RULES: &[Rule] = &[
         ],
         others: None,
     },
-    Rule { name: "xtask", uses: &["protocol", "replica", "broker", "sim"], others: None },
+    Rule { name: "xtask", uses: &["protocol", "replica", "services", "broker", "sim"], others: None },
+];
+
+/// The crates of the log that every crate with the prefix `app-` may use, besides those of its rule.
+const LOG: &[&str] = &[
+    "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "host",
+    "stores", "server", "services", "http", "cli",
 ];
 
 const TABLES: &[&str] = &["dependencies", "dev-dependencies", "build-dependencies"];
@@ -328,6 +354,7 @@ fn dependencies(manifest: &toml::Table) -> Vec<String> {
 fn allowed(rule: &Rule, name: &str) -> bool {
     match name.strip_prefix("millrace-") {
         Some("support") => true,
+        Some(short) if rule.name.starts_with("app-") && LOG.contains(&short) => true,
         // A crate may list itself as a dev-dependency, to switch on a feature for its tests.
         Some(short) => rule.name == short || rule.uses.contains(&short),
         None => rule.others.is_none_or(|others| others.contains(&name)),
@@ -347,6 +374,15 @@ mod tests {
         assert_eq!(faults_of("metadata", "[dependencies]\nmillrace-types.workspace = true\nserde = \"1\"\n").len(), 0);
         assert_eq!(faults_of("metadata", "[dependencies]\nmillrace-storage.workspace = true\n").len(), 1);
         assert_eq!(faults_of("storage", "[dev-dependencies]\nmillrace-coordinator.workspace = true\n").len(), 1);
+    }
+
+    #[test]
+    fn only_the_binary_and_the_simulator_may_use_an_application() {
+        let is_of_app = |name: &str| name.starts_with("app-") || ["backup", "mirror", "schemas"].contains(&name);
+        let users = RULES.iter().filter(|rule| !is_of_app(rule.name) && rule.uses.iter().copied().any(is_of_app));
+        assert_eq!(users.map(|rule| rule.name).collect::<Vec<_>>(), ["broker", "sim"]);
+        assert_eq!(faults_of("services", "[dependencies]\nmillrace-app-keys.workspace = true\n").len(), 1);
+        assert_eq!(faults_of("app-keys", "[dependencies]\nmillrace-app-queues.workspace = true\n").len(), 1);
     }
 
     #[test]

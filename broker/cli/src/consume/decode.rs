@@ -3,32 +3,28 @@
 use millrace_client::ConsumerRecord;
 use millrace_server::terminal::Text;
 use millrace_services::records::form::document;
-use millrace_services::registry::{Decoder, add_decoded, name_of, parts_of};
-use millrace_types::schema::{Part, SchemaId};
-use serde_json::Value;
+use millrace_services::schemas::{Decoder, add_decoded, name_of, parts_of};
+use millrace_types::schema::Part;
 
-use crate::admin::AdminFlags;
+use crate::app::{Apps, schema_client};
 use crate::connect::ConnectFlags;
 use crate::error::CliError;
 use crate::exit_code::EXIT_MISSING;
-use crate::schema_fetch::{FetchedSchemas, blocking, record_path};
+use crate::schemas::SchemaSource;
 
 /// The most ids that are remembered. Binary records can look as if each named another one.
 const KNOWN_MAX: usize = 1_000;
 
 /// The schemas of a run.
 pub(super) struct Schemas {
-    registry: AdminFlags,
-    fetched: FetchedSchemas,
+    source: Box<dyn SchemaSource>,
     decoder: Decoder,
 }
 
 impl Schemas {
     /// Fails if the registry is off or cannot be reached.
-    pub(super) async fn connect(connect: &ConnectFlags) -> Result<Self, CliError> {
-        let registry = AdminFlags::of(connect);
-        blocking(&registry, |registry| registry.ask::<Value>("GET", "/registry", None)).await??;
-        Ok(Self { registry, fetched: FetchedSchemas::default(), decoder: Decoder::default() })
+    pub(super) async fn connect(apps: Apps, connect: &ConnectFlags) -> Result<Self, CliError> {
+        Ok(Self { source: schema_client(apps)?.source(connect).await?, decoder: Decoder::default() })
     }
 
     /// Fetches the schemas of `records` that are not known yet. A missing or invalid one is only reported.
@@ -42,16 +38,8 @@ impl Schemas {
             if self.decoder.schemas.contains_key(&name) || self.decoder.failures.contains_key(&name) {
                 continue;
             }
-            let mut fetched = std::mem::take(&mut self.fetched);
-            let path = record_path(&record.topic, name.0, name.1);
-            let found;
-            (found, self.fetched) =
-                blocking(&self.registry, move |registry| (fetched.get(registry, &path), fetched)).await?;
-            match (found, name.1) {
-                (Ok((_, schema)), SchemaId::Number(id)) => _ = self.decoder.schemas.insert(name, (id, schema)),
-                (Ok((answer, schema)), _) => {
-                    _ = self.decoder.schemas.insert(name, (answer.id.unwrap_or_default(), schema))
-                }
+            match (self.source.fetch(&record.topic, name).await, name.1) {
+                (Ok(found), _) => _ = self.decoder.schemas.insert(name, found),
                 (Err(error), id) if error.code == EXIT_MISSING => {
                     crate::complain(&format!("records with the schema id {id} are not decoded: {error}"));
                     self.decoder.failures.insert(name, error.to_string());
@@ -87,7 +75,9 @@ impl Schemas {
     pub(super) fn json_line(&self, record: &ConsumerRecord) -> Text {
         let mut document = document(record);
         for part in parts_of(record) {
-            self.decoder.decode(part).into_iter().for_each(|outcome| add_decoded(&mut document, part.0, outcome));
+            if let Some(outcome) = self.decoder.decode(part) {
+                add_decoded(&mut document, part.0, outcome);
+            }
         }
         Text::json(&document.to_string())
     }

@@ -9,20 +9,21 @@ mod start;
 use std::time::Duration;
 
 use clap::Args;
-use format::Format;
 use millrace_server::signals::{Signals, StopSignal};
 use millrace_services::records::form::{FieldCondition, Filter, HeaderCondition, Start, Substring};
-use run::Run;
 
 use super::CliResult;
+use super::app::Apps;
 use super::connect::{ConnectFlags, run_to_end};
 use super::error::CliError;
+use format::Format;
+use run::Run;
 
 /// How long committing and leaving the group may take after a signal. This is enough to elect a new coordinator.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 /// The advice for a line with kcat's `-b HOST`.
-pub(super) const NOT_KCAT: &str = "name a broker with --bootstrap HOST:PORT; -b is --from-beginning of `consume`";
+pub const NOT_KCAT: &str = "name a broker with --bootstrap HOST:PORT; -b is --from-beginning of `consume`";
 
 /// Flags of `millrace consume`.
 #[derive(Debug, Args)]
@@ -100,16 +101,16 @@ fn topic(name: &str) -> Result<String, &'static str> {
 ///
 /// # Errors
 /// The topic does not exist, the cluster cannot be reached, or the output cannot be written.
-pub(super) fn run(args: &ConsumeArgs) -> CliResult {
-    run_to_end(consume(args))
+pub(super) fn run(args: &ConsumeArgs, apps: Apps) -> CliResult {
+    run_to_end(consume(args, apps))
 }
 
 /// Prints records until `--max`, `--exit-at-end` or a signal ends the run. A group member then commits the offsets of
 /// the printed records and leaves its group.
-async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
+async fn consume(args: &ConsumeArgs, apps: Apps) -> Result<(), CliError> {
     let mut signals = Signals::listen()?;
     let mut run = tokio::select! {
-        run = Run::start(args) => run?,
+        run = Run::start(args, apps) => run?,
         signal = signals.wait() => return Err(CliError::ended_by(signal)),
     };
     let (result, signal) = tokio::select! {

@@ -20,6 +20,7 @@ use super::decode::Schemas;
 use super::format::json_line;
 use super::partitions::{Changes, NOT_ALL_READ, Partitions};
 use super::start::{Offsets, Range, UNKNOWN_END, ends, some};
+use crate::app::Apps;
 use crate::connect::{LEADER_WAIT, describe_partitions};
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
@@ -102,12 +103,12 @@ impl RebalanceListener for FirstAssignment {
 
 impl<'a> Run<'a> {
     /// Connects the consumer, looks up the topic's partitions, and sets the offsets at which reading starts.
-    pub(super) async fn start(args: &'a ConsumeArgs) -> Result<Self, CliError> {
+    pub(super) async fn start(args: &'a ConsumeArgs, apps: Apps) -> Result<Self, CliError> {
         let started = Clock::start().now().wall;
         let admin = args.connect.admin().await?;
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
-        let schemas = if args.decode { Some(Schemas::connect(&args.connect).await?) } else { None };
+        let schemas = if args.decode { Some(Schemas::connect(apps, &args.connect).await?) } else { None };
         let config = args.connect.secure(config(args))?;
         let consumer = match args.connect.explicit_timeout() {
             Some(timeout) => config.connect_within(timeout).await?,

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::time::{sleep, timeout};
 
 use crate::complain;
-use crate::lock::processes::{Descendants, exit_code, reap};
+use crate::processes::{Descendants, exit_code, reap};
 
 /// The beginning of a data directory's name.
 pub(super) const PREFIX: &str = "millrace-dev-";

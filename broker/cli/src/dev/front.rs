@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::DevArgs;
 use super::cleanup::{PREFIX, end_all, forward, orphaned, own_program, remove_and_exit};
 use crate::error::CliError;
-use crate::lock::processes::{Descendants, is_in_foreground, reap};
+use crate::processes::{Descendants, is_in_foreground, reap};
 
 pub(super) async fn run(args: &DevArgs) -> Result<(), CliError> {
     let abandoned = abandoned(parent_id(), args.exit_with_stdin);

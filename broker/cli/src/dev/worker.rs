@@ -36,7 +36,7 @@ use super::{DevArgs, StartCluster};
 use crate::complain;
 use crate::error::CliError;
 use crate::exit_code::{EXIT_CANNOT_RUN, EXIT_NO_COMMAND};
-use crate::lock::processes::{Descendants, own_group, reap};
+use crate::processes::{Descendants, own_group, reap};
 
 /// The time between a signal for the command and its SIGKILL. The brokers still run, so its clients can close.
 const GRACE: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@ use super::input::Input;
 use super::line::LineFormat;
 use super::run::{acknowledgement, plain};
 use super::{ProduceArgs, connect, creation_notice};
+use crate::app::Apps;
 use crate::error::CliError;
 use crate::kv_store;
 use crate::missing::Kind;
@@ -55,9 +56,9 @@ impl Conditions {
     }
 }
 
-pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
+pub(super) async fn append(args: &ProduceArgs, apps: Apps) -> Result<(), CliError> {
     let producer = connect(args).await?;
-    let mut records = read(args).await?;
+    let mut records = read(args, apps).await?;
     let first = records.first().ok_or_else(|| CliError::new("standard input has no record for the condition"))?;
     if records.iter().any(|record| record.partition != first.partition) {
         return Err(CliError::new("the records of a conditional append must have the same partition"));
@@ -81,8 +82,8 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn read(args: &ProduceArgs) -> Result<Vec<ProducerRecord>, CliError> {
-    let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
+async fn read(args: &ProduceArgs, apps: Apps) -> Result<Vec<ProducerRecord>, CliError> {
+    let encoders = args.schemas.encoders(apps, &args.connect, &args.topic).await?;
     let form = LineFormat::new(args, encoders);
     let mut input = Input::start()?;
     let mut records = Vec::new();

@@ -18,19 +18,20 @@ mod schemas;
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use line::LineFormat;
 use millrace_client::Codec;
 use millrace_client::admin::{ConfigEntry, Resource};
 use millrace_metadata::config::DELIVERY_MODE;
 use millrace_server::signals::{Signals, StopSignal};
 use millrace_types::ErrorCode;
-use producer::{connect, creation_notice};
-use run::Run;
 
 use super::CliResult;
+use super::app::Apps;
 use super::connect::{ConnectFlags, block_on, key_value, run_to_end};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
+use line::LineFormat;
+use producer::{connect, creation_notice};
+use run::Run;
 
 /// How many replicas must have a record.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -94,11 +95,11 @@ pub struct ProduceArgs {
 ///
 /// # Errors
 /// A line could not be sent, or standard input cannot be read.
-pub(super) fn run(args: &ProduceArgs) -> CliResult {
+pub(super) fn run(args: &ProduceArgs, apps: Apps) -> CliResult {
     if args.delay.is_some() {
         block_on(check_scheduled(args))?;
     }
-    if args.conditions.any() { block_on(conditional::append(args)) } else { run_to_end(produce(args)) }
+    if args.conditions.any() { block_on(conditional::append(args, apps)) } else { run_to_end(produce(args, apps)) }
 }
 
 /// Refuses a delay that the topic would ignore. A user who may not read the topic's settings is only warned.
@@ -124,8 +125,8 @@ async fn check_scheduled(args: &ProduceArgs) -> Result<(), CliError> {
 }
 
 /// Sends until the end of the input or a signal. Then waits until all lines read so far are acknowledged.
-async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
-    let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
+async fn produce(args: &ProduceArgs, apps: Apps) -> Result<(), CliError> {
+    let encoders = args.schemas.encoders(apps, &args.connect, &args.topic).await?;
     let mut signals = Signals::listen()?;
     let producer = connect(args).await?;
     let mut run = Run::start(args, LineFormat::new(args, encoders), producer, creation_notice(args).await)?;

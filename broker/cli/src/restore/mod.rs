@@ -1,11 +1,8 @@
-//! `millrace restore`: restores a cluster from its remote store, declares a data directory as restored, and gets back
-//! committed records that were set aside.
+//! `millrace restore`: declares a data directory as restored, and gets back committed records that were set aside.
+//!
+//! The application of backups adds the restore of a cluster from its remote store.
 
-mod copy;
-mod from_store;
 mod records;
-mod report;
-mod target;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,22 +16,18 @@ use millrace_storage::{DataDir, Disk, RealDisk, SET_ASIDE_DIR, SetAside};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{print, quietly, table};
+use super::connect::{print, table};
 
 /// Flags of `millrace restore`.
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, arg_required_else_help = true)]
-// The subcommands reach no cluster, so they do not inherit the flags for one.
-#[command(mut_args(|flag| flag.global(false)))]
 pub struct RestoreArgs {
     #[command(subcommand)]
-    command: Option<RestoreCommand>,
-    #[command(flatten)]
-    from: from_store::FromStore,
+    pub(crate) command: RestoreCommand,
 }
 
+/// The commands for a data directory.
 #[derive(Debug, Subcommand)]
-enum RestoreCommand {
+pub enum RestoreCommand {
     /// Mark a data directory as restored from a snapshot, before its broker starts. The broker then counts for no
     /// majority until it has caught up.
     Declare {
@@ -67,8 +60,7 @@ enum RestoreCommand {
 ///
 /// # Errors
 /// The directory or file cannot be used.
-pub(super) fn run(args: &RestoreArgs) -> CliResult {
-    let Some(command) = &args.command else { return quietly(from_store::run(&args.from)) };
+pub fn run(command: &RestoreCommand) -> CliResult {
     match command {
         RestoreCommand::Declare { directory } => declare(data_dir(directory.as_ref())?),
         RestoreCommand::List { directory, json } => list(data_dir(directory.as_ref())?, *json),

@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use millrace_services::records::proxy::PLAIN;
 use serde_json::{Value, json};
 
-use crate::registry::MEDIA_TYPE;
+use crate::dialect::REGISTRY_MEDIA_TYPE;
 use crate::route::{RouteAccess, Rule};
 
 /// Completes the `operation` of a route.
@@ -55,5 +55,9 @@ fn describe(response: &mut Value, text: &str) {
 
 /// Returns the media type of a route that answers as the Schema Registry or as REST Proxy does.
 fn confluents_type(path: &str) -> Option<&'static str> {
-    if path.starts_with("/registry") { Some(MEDIA_TYPE) } else { path.starts_with("/topics/").then_some(PLAIN) }
+    if path.starts_with("/registry") {
+        Some(REGISTRY_MEDIA_TYPE)
+    } else {
+        path.starts_with("/topics/").then_some(PLAIN)
+    }
 }

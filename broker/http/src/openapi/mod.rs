@@ -9,8 +9,6 @@
 
 mod common;
 mod names;
-#[cfg(test)]
-mod tests;
 
 use actix_web::get;
 use actix_web::web::{Data, Json};
@@ -21,12 +19,7 @@ use utoipa::OpenApi;
 use crate::route::{Description, Route, RouteAccess, Rule};
 
 /// Describes the bodies that have no Rust type, as merge patches (RFC 7396) of the derived document.
-const PATCHES: [&str; 4] = [
-    include_str!("general.json"),
-    include_str!("records.json"),
-    include_str!("registry.json"),
-    include_str!("restore.json"),
-];
+pub(crate) const PATCHES: [&str; 2] = [include_str!("general.json"), include_str!("records.json")];
 
 #[derive(OpenApi)]
 #[openapi(
@@ -43,7 +36,7 @@ const PATCHES: [&str; 4] = [
 struct Head;
 
 /// Builds the document. It is not kept, since it is large and seldom read.
-pub(crate) struct Describe(pub(crate) fn() -> Value);
+pub(crate) struct Describe(pub(crate) Box<dyn Fn() -> Value>);
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
@@ -58,7 +51,7 @@ async fn document(builder: Data<Describe>) -> Json<Value> {
 }
 
 /// Returns the OpenAPI document of `routes`.
-pub(crate) fn describe(routes: Vec<Route>) -> Value {
+pub(crate) fn describe(routes: Vec<Route>, patches: &[&str]) -> Value {
     let mut whole = json!(Head::openapi());
     for route in routes {
         let Description { mut operation, schemas } = (route.describe)();
@@ -70,7 +63,7 @@ pub(crate) fn describe(routes: Vec<Route>) -> Value {
             whole["components"]["schemas"][name] = json!(schema);
         }
     }
-    for patch in PATCHES.into_iter().flat_map(serde_json::from_str::<Value>) {
+    for patch in patches.iter().copied().flat_map(serde_json::from_str::<Value>) {
         merge(&mut whole, patch);
     }
     names::restrict(&mut whole);

@@ -17,10 +17,11 @@ use crate::error::ApiError;
 use crate::route::BODY_MAX;
 
 /// A body in JSON. An error names the field.
-pub(crate) struct Body<T>(T);
+pub struct Body<T>(T);
 
 impl<T> Body<T> {
-    pub(crate) fn into_inner(self) -> T {
+    /// Returns the parsed body.
+    pub fn into_inner(self) -> T {
         self.0
     }
 }
@@ -49,7 +50,7 @@ impl<T: DeserializeOwned + 'static> FromRequest for Body<T> {
 
 /// Reads a body whose content type must be JSON. A foreign web page can send other types without the browser asking
 /// first.
-pub(crate) async fn json(request: &HttpRequest, payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
+pub async fn json(request: &HttpRequest, payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
     let kind = request.mime_type().ok().flatten();
     if !kind.is_some_and(|kind| kind.subtype() == mime::JSON || kind.suffix() == Some(mime::JSON)) {
         let given = request.content_type();
@@ -65,7 +66,7 @@ fn too_large(limit: usize) -> ApiError {
 }
 
 /// Reads a body without unpacking it, for a value that its readers get back byte for byte.
-pub(crate) async fn as_sent(mut payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
+pub async fn as_sent(mut payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
     let mut sent = Vec::new();
     while let Some(chunk) = payload.next().await {
         let chunk = chunk.map_err(|error| ApiError::bad(&error))?;
@@ -78,7 +79,7 @@ pub(crate) async fn as_sent(mut payload: Payload, limit: usize) -> Result<Bytes,
 }
 
 /// Reads a body of any content type. The limit applies before and after unpacking.
-pub(crate) async fn read(request: &HttpRequest, payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
+pub async fn read(request: &HttpRequest, payload: Payload, limit: usize) -> Result<Bytes, ApiError> {
     let sent = as_sent(payload, limit).await?;
     // Some programs put their character set into `Content-Encoding`, and some proxies unpack without removing it.
     if matches!(sent.trim_ascii(), [] | [b'{', .., b'}']) || !is_gzip(request)? {

@@ -4,9 +4,9 @@
 //!
 //! Handlers take JSON as `Body`, with a type that denies unknown fields.
 
-pub(crate) mod body;
+pub mod body;
 mod declared;
-pub(crate) mod query;
+pub mod query;
 
 use std::cell::LazyCell;
 
@@ -16,7 +16,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage, ResponseError};
 
-pub(crate) use body::Body;
+pub use body::Body;
 use declared::Admitted;
 pub(crate) use declared::Declared;
 
@@ -100,7 +100,7 @@ async fn check(request: &mut ServiceRequest) -> Result<Vec<String>, ApiError> {
 
 /// Refuses a path that ends with a slash. Clients make one of a name that is empty, `.` or `..`, and without the slash
 /// the request would change the parent.
-pub(crate) fn refuse_empty_name(path: &str) -> Result<(), ApiError> {
+pub fn refuse_empty_name(path: &str) -> Result<(), ApiError> {
     if path.ends_with('/') {
         return Err(ApiError::bad(&"the last name in the path is empty; add the name, or remove the slash"));
     }

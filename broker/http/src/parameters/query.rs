@@ -6,17 +6,17 @@ use bytes::Bytes;
 use crate::error::ApiError;
 
 /// Returns the names and the values, both still encoded.
-pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
 /// Decodes a name or a value of a query, in which `+` is a space.
-pub(crate) fn value(text: &str) -> Result<Bytes, ApiError> {
+pub fn value(text: &str) -> Result<Bytes, ApiError> {
     decode(&text.replace('+', " "))
 }
 
 /// Decodes a part of a path.
-pub(crate) fn decode(text: &str) -> Result<Bytes, ApiError> {
+pub fn decode(text: &str) -> Result<Bytes, ApiError> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {

@@ -34,12 +34,13 @@ impl Subscriber for Client {
     }
 }
 
-pub(super) fn last_event_id(request: &HttpRequest) -> Option<String> {
+/// Returns the id of the last event that a reconnecting client has seen.
+pub fn last_event_id(request: &HttpRequest) -> Option<String> {
     login::header(request, "last-event-id").filter(|id| !id.is_empty()).map(str::to_owned)
 }
 
 /// Returns the response, and starts the task that writes its events.
-pub(super) async fn stream(
+pub async fn stream(
     caller: Caller,
     request: HttpRequest,
     subscription: Subscription,

@@ -1,17 +1,16 @@
-//! The routes of records, keys and locks.
+//! The routes of records.
 
-mod events;
-mod kv;
-mod outlet;
+pub mod events;
+pub mod outlet;
 mod read;
 mod write;
 
-pub(crate) use outlet::BodySender;
+pub use outlet::BodySender;
 pub(crate) use write::refuse_as_proxy;
 
 use crate::route::Route;
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    [write::routes(), read::routes(), kv::routes()].into_iter().flatten().collect()
+    [write::routes(), read::routes()].into_iter().flatten().collect()
 }

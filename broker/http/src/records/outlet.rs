@@ -23,17 +23,17 @@ const CHUNK_BYTES: usize = 16 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The writing end of a body. Dropping it ends the body.
-pub(crate) struct BodySender(mpsc::Sender<Bytes>);
+pub struct BodySender(mpsc::Sender<Bytes>);
 
 impl BodySender {
     /// Returns the writing end, and the body.
-    pub(super) fn open() -> (Self, impl Stream<Item = Result<Bytes, Infallible>> + 'static) {
+    pub fn open() -> (Self, impl Stream<Item = Result<Bytes, Infallible>> + 'static) {
         let (sender, mut chunks) = mpsc::channel(1);
         (Self(sender), futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok))))
     }
 
     /// Returns a response with `answer`, and keeps `place` until the client has read it.
-    pub(crate) fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
+    pub fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
         HttpResponse::Ok().content_type(ContentType::json()).body(Self::holding(answer.into(), place))
     }
 
@@ -49,7 +49,7 @@ impl BodySender {
     }
 
     /// Waits until the socket has room for `bytes`. Returns `false` if the client has gone or stalls.
-    pub(super) async fn send(&self, bytes: &[u8]) -> bool {
+    pub async fn send(&self, bytes: &[u8]) -> bool {
         let sent = async {
             for chunk in bytes.chunks(CHUNK_BYTES) {
                 self.0.send(Bytes::copy_from_slice(chunk)).await.ok()?;

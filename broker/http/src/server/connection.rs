@@ -24,7 +24,7 @@ const PIPELINED_MAX: usize = 32;
 
 /// The facts about a connection that its requests need.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// The client's address.
     pub(crate) ip: IpAddr,
     /// The user that the client's certificate names, or the reason why it names none. Empty without a certificate.
@@ -38,7 +38,7 @@ pub(crate) struct Connection {
     /// Whether the server stops. A response without an end of its own must end then.
     pub(crate) is_closing: Cell<bool>,
     /// Notified when the client closes its side. The HTTP library lets a handler go on then.
-    pub(crate) hung_up: Notify,
+    pub hung_up: Notify,
     /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
     pipelined: Cell<usize>,
 }
@@ -65,7 +65,7 @@ impl Connection {
     }
 
     /// Charges the connection to its address.
-    pub(super) fn charge(&self, pool: &Pool) {
+    pub fn charge(&self, pool: &Pool) {
         self.place.replace(Some(pool.account(&Owner::Address(self.ip.to_string().into())).charge(1)));
     }
 

@@ -24,7 +24,7 @@ use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
 use tokio::sync::watch;
 
-pub(super) use connection::Connection;
+pub use connection::Connection;
 use connection::ConnectionStream;
 
 /// The time limit for the headers of a connection's first request.

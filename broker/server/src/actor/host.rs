@@ -185,7 +185,7 @@ impl Observer for ArbiterHost<'_> {
         // An image is a snapshot of the cluster metadata. Even the first one that is published contains this broker's
         // registration, so the broker counts as registered from now on.
         self.0.shared.life.starting.set_registered();
-        crate::mirror::start_if_linked(&self.0.shared);
+        self.0.shared.image_published.send_replace(());
     }
 
     fn log_opened(&mut self, _partition: TopicPartition, result: Result<(&Log, &Recovery), &Failure>) {

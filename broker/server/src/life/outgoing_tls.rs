@@ -66,7 +66,7 @@ pub(super) fn start(shared: &ServerState, config: &Config) {
         truststore(format!("jwks:{name}"), own.configured(SASL_OAUTHBEARER_JWKS_TRUSTSTORE_LOCATION))
     });
     let store = truststore("remote-store".to_owned(), broker.configured(REMOTE_STORE_TRUSTSTORE_LOCATION));
-    let (credentials, is_named) = crate::mirror::credentials_file(shared);
+    let (credentials, is_named) = shared.source_credentials();
     let outgoing = Arc::new(Outgoing {
         truststores: issuers.chain(store).collect(),
         adoption: Mutex::new((Watched::new("adoption".to_owned(), Tls::new(), broker), None)),

@@ -39,6 +39,15 @@ const RENAMED: [(&str, &str); 12] = [
     ("millrace_storage::upkeep", "integrity"),
 ];
 
+/// Modules that have moved to the crates of applications, each with its present target.
+const MOVED: [(&str, &str); 5] = [
+    ("millrace_server::mirror", "millrace_app_adoption::fetcher"),
+    ("millrace_services::adoption", "millrace_app_adoption::service"),
+    ("millrace_services::backup", "millrace_app_backup::service"),
+    ("millrace_services::queues", "millrace_app_queues::service"),
+    ("millrace_services::registry", "millrace_app_registry::service"),
+];
+
 /// Returns `directive` with the present name of its module, if that is among [`RENAMED`].
 fn renamed(directive: &str) -> Option<String> {
     RENAMED.into_iter().find_map(|(former, name)| {
@@ -49,8 +58,13 @@ fn renamed(directive: &str) -> Option<String> {
 
 /// Returns the directives that [`HEIRS`] get from `directive`, each with a comma.
 fn inherited(directive: &str) -> impl Iterator<Item = String> {
+    passed_on(&HEIRS, directive)
+}
+
+/// Returns `directive` for the second target of each pair whose first one it covers, each with a comma.
+fn passed_on(pairs: &'static [(&str, &str)], directive: &str) -> impl Iterator<Item = String> {
     let (target, level) = directive.split_once('=').unwrap_or_default();
-    HEIRS.into_iter().filter_map(move |(former, heir)| {
+    pairs.iter().filter_map(move |(former, heir)| {
         let module =
             target.strip_prefix(former).or_else(|| former.starts_with(&format!("{target}::")).then_some(""))?;
         (module.is_empty() || module.starts_with("::")).then(|| format!("{heir}{module}={level},"))
@@ -80,9 +94,10 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter, String> {
     }
     let inherited: String = directives.iter().flat_map(|directive| inherited(directive)).collect();
     let former = inherited.split(',').chain(directives.iter().copied());
+    let moved: String = former.clone().flat_map(|directive| passed_on(&MOVED, directive)).collect();
     let renamed: String = former.filter_map(renamed).map(|directive| directive + ",").collect();
     // The user's directives come last, so that they override the defaults for the same target.
-    let text = format!("{HTTP_SERVER},{inherited}{renamed}{}", directives.join(","));
+    let text = format!("{HTTP_SERVER},{inherited}{moved}{renamed}{}", directives.join(","));
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
@@ -112,10 +127,18 @@ mod tests {
     fn a_filter_for_the_broker_covers_its_former_modules() {
         let of = |directive| inherited(directive).collect::<String>();
         assert_eq!(of("millrace_broker=debug"), "millrace_server=debug,millrace_http=debug,millrace_services=debug,");
-        assert_eq!(of("millrace_http::backup=off"), "millrace_services::backup=off,");
+        assert_eq!(of("millrace_http::backup=off"), "millrace_app_backup::service=off,");
         assert_eq!(of("millrace_broker::peer=trace"), "millrace_server::peer=trace,");
         assert!(of("millrace_broker::http::gate=off").contains("millrace_http::gate=off,"));
         assert_eq!(of("debug") + &of("millrace_brokers=debug"), "");
+    }
+
+    #[test]
+    fn a_filter_for_the_services_covers_the_applications() {
+        let filter = filter("millrace_http=debug,millrace_services::queues::bind=off").expect("valid").to_string();
+        for directive in ["millrace_app_registry::service=debug", "millrace_app_queues::service::bind=off"] {
+            assert!(filter.contains(directive), "{filter}");
+        }
     }
 
     #[test]

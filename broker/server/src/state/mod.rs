@@ -3,7 +3,6 @@
 mod arbiters;
 mod clients;
 mod life;
-mod mirror;
 mod peers;
 mod server;
 mod storage;

@@ -1,19 +1,19 @@
 //! All parts of the shared state, and the questions that need several of them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_cluster::concern::Concern;
-use millrace_metadata::config::Share;
-use millrace_mirror::fetcher::MirrorFetcher;
+use millrace_metadata::config::{ADOPT_CLIENT_PROPERTIES, Share};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId};
+use tokio::sync::watch;
 
 use super::arbiters::ArbiterState;
 use super::clients::ClientState;
 use super::life::LifeState;
-use super::mirror::MirrorState;
 use super::peers::PeerState;
 use super::storage::StorageState;
 use super::workers::WorkerState;
@@ -51,8 +51,10 @@ pub struct ServerState {
     pub storage: StorageState,
     /// The threads that call the store of tiered storage.
     pub store: StoreThreads,
-    /// The follower of an adopted cluster.
-    pub(crate) mirror: MirrorState,
+    /// The path of the data directory.
+    data_dir: PathBuf,
+    /// Wakes its subscribers whenever this broker's metadata have changed.
+    pub image_published: watch::Sender<()>,
     /// The limits of client connections.
     pub clients: ClientState,
     /// The other brokers.
@@ -75,7 +77,7 @@ pub(crate) struct Parts {
     /// The limits of connections that are not authenticated yet.
     pub(crate) unauthenticated_clients: Arc<UnauthenticatedConnections>,
     /// The path of the data directory.
-    pub(crate) data_dir: std::path::PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// Number of arbiters.
     pub(crate) arbiters: usize,
     /// The state that all client connections share.
@@ -114,11 +116,8 @@ impl ServerState {
             internal_listener: parts.internal_listener,
             storage: parts.storage,
             store: parts.store,
-            mirror: MirrorState {
-                fetcher: MirrorFetcher::new(Arc::clone(&parts.node.directory)).into(),
-                is_running: false.into(),
-                data_dir: parts.data_dir,
-            },
+            data_dir: parts.data_dir,
+            image_published: watch::Sender::new(()),
             clients: ClientState::new(&parts.node, parts.unauthenticated_clients),
             peers: PeerState::new(
                 parts.members,
@@ -134,6 +133,13 @@ impl ServerState {
             node: parts.node,
             arbiters,
         })
+    }
+
+    /// Returns the file with the credentials for an adopted cluster, and whether the operator has named it.
+    pub fn source_credentials(&self) -> (PathBuf, bool) {
+        let image = self.node.directory.image();
+        let named = image.local().config.configured(ADOPT_CLIENT_PROPERTIES).filter(|path| !path.is_empty());
+        (named.map_or_else(|| self.data_dir.join("adopt.properties"), PathBuf::from), named.is_some())
     }
 
     /// Returns the current state of each pool that has a limit.
@@ -156,7 +162,7 @@ impl ServerState {
         let mut all = self.concerns.list();
         all.extend(self.read_pools().iter().filter(|pool| pool.is_alarming).map(PoolState::concern));
         all.extend(crate::pool_watch::group_configs_concern(&self.node.directory.image()));
-        all.extend(crate::outdated_records::concern(&self.node.directory.image(), &self.mirror.data_dir));
+        all.extend(crate::outdated_records::concern(&self.node.directory.image(), &self.data_dir));
         all
     }
 

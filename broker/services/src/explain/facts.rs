@@ -8,7 +8,7 @@ use millrace_metadata::Assignment;
 use millrace_node::api::reports::{ReplicaReport, ReportedVoters};
 use millrace_types::BrokerId;
 
-use crate::adoption::MirrorProgress;
+use crate::mirrors::MirrorFacts;
 use crate::tiers::PartitionTiers;
 use crate::unmovable::Unmovable;
 
@@ -70,16 +70,6 @@ pub(super) struct PartitionFacts {
     pub(super) tiers: Option<PartitionTiers>,
     /// Its state, if the topic is adopted.
     pub(super) mirror: Option<MirrorFacts>,
-}
-
-/// The facts about a partition of an adopted topic.
-#[derive(Debug, Clone)]
-pub(super) struct MirrorFacts {
-    pub(super) progress: MirrorProgress,
-    /// The cause of its stop, or the error of the last attempt to copy.
-    pub(super) cause: Option<String>,
-    /// `adopt.bytes.per.second`.
-    pub(super) bytes_per_second: Option<u64>,
 }
 
 impl TopicFacts {

@@ -14,12 +14,12 @@ use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts, reported_voters};
-use crate::adoption::{self, AdoptionQuery};
+use super::facts::{BrokerFacts, PartitionFacts, TopicFacts, reported_voters};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::degraded;
 use crate::error::ServiceError;
+use crate::mirrors::{MirrorFacts, TopicMirrors};
 use crate::status::has_majority;
 use crate::tiers::shown;
 use crate::unmovable::Unmovable;
@@ -51,10 +51,9 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
     let tiers = crate::tiers::gather(caller, &topic.name);
-    let queues = crate::queues::notes_of_topic(caller, &topic.name);
-    let (answers, mut tiers, adoption, queues) = join4(join_all(answers), tiers, mirrors(caller, topic), queues).await;
-    let now = caller.host.now().wall;
-    let bytes_per_second = image.adopt_bytes_per_second();
+    let mirrors = mirrors(caller, image, topic, numbers.clone());
+    let of_apps = join_all(caller.apps().map(|app| app.notes_of_topic(caller, &topic.name)));
+    let (answers, mut tiers, mut mirrors, of_apps) = join4(join_all(answers), tiers, mirrors, of_apps).await;
     let mut answers: BTreeMap<BrokerId, Result<ReportedFacts, String>> = answers.into_iter().collect();
     let verdicts = degraded::verdicts(directory);
     let broker = |id: &BrokerId| BrokerFacts {
@@ -80,7 +79,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes);
     let sick = verdicts.iter().filter(|one| ids.contains(&one.broker) && facts.is_running(one.broker));
     let notes = sick.map(|one| degraded::summary(one) + ".").chain(notes);
-    let notes = notes.chain(stray_write(&adoption, topic, &numbers)).chain(queues).collect();
+    let notes = notes.chain(mirrors.notes).chain(of_apps.into_iter().flatten()).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
@@ -94,11 +93,10 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             reports,
             unmovable: unmovable(directory, image, topic, at, &facts),
             tiers: tiers.partitions.remove(&number),
-            mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
-                progress: it.progress(now),
-                cause: it.cause().map(|cause| shown(caller, cause)),
-                bytes_per_second,
-            }),
+            mirror: mirrors
+                .partitions
+                .remove(&number)
+                .map(|mirror| MirrorFacts { cause: mirror.cause.map(|cause| shown(caller, cause)), ..mirror }),
         }
     });
     GatheredFacts { partitions: partitions.collect(), topic: facts, notes }
@@ -118,16 +116,11 @@ fn unmovable(
     down.find_map(|id| Unmovable::of(image, topic, known, id, has_leader, waits))
 }
 
-/// Asks nobody unless the topic is adopted.
-async fn mirrors(caller: &Caller, topic: &Topic) -> adoption::BrokerReports {
-    let wanted = AdoptionQuery { topic: Some(topic.id), findings: !topic.is_mirror() };
-    if topic.adopted.is_some() { adoption::gather(caller, wanted).await } else { adoption::BrokerReports::default() }
-}
-
-fn stray_write(adoption: &adoption::BrokerReports, topic: &Topic, numbers: &Range<i32>) -> Option<String> {
-    let text = "The source has records above the cut, which are missing here. `millrace adopt status` names them.";
-    let mut stray = adoption.findings.stray.iter();
-    stray.any(|one| one.topic == *topic.name && numbers.contains(&one.partition)).then(|| text.to_owned())
+async fn mirrors(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> TopicMirrors {
+    match caller.mirrors() {
+        Some(mirrors) if topic.adopted.is_some() => mirrors.of_topic(caller, image, topic, numbers).await,
+        _ => TopicMirrors::default(),
+    }
 }
 
 /// A sentence for each of the partitions `numbers` of which broker `id` has set records aside.

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use indicatif::{DecimalBytes, HumanCount, HumanDuration};
 
-use super::facts::MirrorFacts;
 use super::findings::{Findings, Health, records};
-use crate::adoption::MirrorState;
+use crate::mirrors::{MirrorFacts, MirrorState};
 
 pub(super) fn explain(findings: &mut Findings<'_>, mirror: &MirrorFacts) {
     let progress = &mirror.progress;

@@ -29,12 +29,10 @@ use utoipa::ToSchema;
 
 use self::facts::{PartitionFacts, TopicFacts};
 use self::findings::Findings;
+pub use self::findings::{Health, PartitionExplanation};
 use self::gather::{GatheredFacts, gather};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
-use crate::registry;
-
-pub use self::findings::{Health, PartitionExplanation};
 
 /// The most partitions that one response explains. The others are only counted.
 const EXPLAINED_MAX: usize = 100;
@@ -70,7 +68,8 @@ pub fn explanation<'a>(caller: &'a Caller, name: &'a str, partition: Option<i32>
             Some(number) if (0..count).contains(&number) => number..number + 1,
             Some(number) => return Err(missing(format!("topic {name} has no partition {number}, only {count}"))),
         };
-        let (facts, obstacle) = join(gather(caller, &image, topic, numbers), registry::obstacle(caller, topic)).await;
+        let obstacle = async { caller.schemas()?.obstacle(caller, topic).await };
+        let (facts, obstacle) = join(gather(caller, &image, topic, numbers), obstacle).await;
         Ok(explain_all(facts, obstacle))
     })
 }

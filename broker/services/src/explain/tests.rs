@@ -6,9 +6,9 @@ use millrace_metadata::{Assignment, Reassignment};
 use millrace_node::api::reports::{DiskFault, ReplicaReport, ReportedVoters};
 use millrace_types::{BrokerId, DirectoryId};
 
-use super::facts::{BrokerFacts, MirrorFacts};
+use super::facts::BrokerFacts;
 use super::*;
-use crate::adoption::{MirrorProgress, MirrorState};
+use crate::mirrors::{MirrorFacts, MirrorProgress, MirrorState};
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()

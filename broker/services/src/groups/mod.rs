@@ -13,9 +13,11 @@ pub use describe::{GroupDescription, describe_group};
 pub(crate) use idle::idle_concern;
 pub use list::{GroupFilter, GroupList, list_groups};
 pub use remove::{DeletedOffsets, delete_group, delete_offsets};
+pub use reset::permit_reset;
+pub use reset::reset_near;
+pub use reset::set_starts;
 pub use reset::{Reset, ResetResult, reset_offsets};
-pub(crate) use reset::{permit_reset, reset_near, set_starts};
-pub(crate) use summary::is_of_other_type;
+pub use summary::is_of_other_type;
 pub use target::obstacle;
 pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};
 

@@ -91,7 +91,7 @@ pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
 }
 
 /// Checks the permission on the group. It comes first, so that a refusal does not depend on the rest of the body.
-pub(crate) fn permit_reset(caller: &Caller, id: &str, body: &RawValue) -> Result<(), ServiceError> {
+pub fn permit_reset(caller: &Caller, id: &str, body: &RawValue) -> Result<(), ServiceError> {
     #[derive(Deserialize)]
     struct Intent {
         dry_run: bool,
@@ -105,7 +105,7 @@ const fn operation(is_dry: bool) -> Operation {
 }
 
 /// Moves a group as near to `offsets` as the logs allow. The caller has passed [`permit_reset`].
-pub(crate) fn reset_near(
+pub fn reset_near(
     caller: Caller,
     id: String,
     offsets: impl Iterator<Item = (String, i32, i64)>,
@@ -237,7 +237,7 @@ async fn resolve(
 }
 
 /// Sets the start offsets of a share group, each given with its topic and its partition.
-pub(crate) async fn set_starts(caller: &Caller, id: &str, offsets: &[(&str, i32, i64)]) -> Result<(), ServiceError> {
+pub async fn set_starts(caller: &Caller, id: &str, offsets: &[(&str, i32, i64)]) -> Result<(), ServiceError> {
     let partition = |(_, number, offset): &(&str, i32, i64)| {
         AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*number).with_start_offset(*offset)
     };

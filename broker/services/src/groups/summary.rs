@@ -69,6 +69,6 @@ pub(super) async fn load(caller: &Caller, id: &str) -> Result<Option<(BrokerId, 
 }
 
 /// Whether a group that is no share group has this id.
-pub(crate) async fn is_of_other_type(caller: &Caller, id: &str) -> Result<bool, ServiceError> {
+pub async fn is_of_other_type(caller: &Caller, id: &str) -> Result<bool, ServiceError> {
     Ok(load(caller, id).await?.is_some_and(|(_, group)| &*group.described.protocol_type != "share"))
 }

@@ -45,21 +45,25 @@ pub(super) struct Place {
 
 /// A leader's answer about a [`Place`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Backlog {
-    pub(crate) log_start: Offset,
-    pub(crate) stable: Offset,
-    pub(crate) high_watermark: Offset,
+pub struct Backlog {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
     /// The jobs from `next` on that are due. Offsets that the leader has not read count as such.
-    pub(crate) due: i64,
+    pub due: i64,
     /// The jobs from `next` on that are not due, and the first of their times.
-    pub(crate) delayed: i64,
-    pub(crate) next_due: Option<Timestamp>,
+    pub delayed: i64,
+    /// The time at which the next delayed job is due.
+    pub next_due: Option<Timestamp>,
     /// The lowest timestamp that was read, including that of `first_due`.
-    pub(crate) oldest: Option<Timestamp>,
+    pub oldest: Option<Timestamp>,
     /// Whether the next job could not be read.
-    pub(crate) is_unreadable: bool,
+    pub is_unreadable: bool,
     /// The reason why the partition refuses producers.
-    pub(crate) refusal: Option<String>,
+    pub refusal: Option<String>,
 }
 
 impl Backlog {

@@ -12,7 +12,7 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 
 /// How long a page waits for another broker. A hung broker is reachable but never answers.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why the partitions that [`of_topic`] lists under `None` cannot be asked.
 pub(crate) const NO_LEADER: &str = "these partitions have no reachable leader";
@@ -46,7 +46,7 @@ pub(crate) async fn of_group(caller: &Caller, group: &str) -> Result<Option<Brok
 }
 
 /// Returns the coordinator of a group. The first call in a cluster creates `__consumer_offsets`.
-pub(crate) async fn find(caller: &Caller, group: &str) -> Result<BrokerId, ServiceError> {
+pub async fn find(caller: &Caller, group: &str) -> Result<BrokerId, ServiceError> {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_string(group.into())]);
     let found = caller.call(&request, 4).await?.coordinators.into_iter().next();
     let found = found.ok_or_else(|| ServiceError::bad(&"the broker's response has no group"))?;

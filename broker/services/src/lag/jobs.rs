@@ -38,25 +38,28 @@ type Counted = Result<Option<Vec<JobCounts>>, ServiceError>;
 
 /// The jobs of a queue in one partition.
 #[derive(Debug, Clone)]
-pub(crate) struct PartitionJobs {
-    pub(crate) topic: Arc<str>,
-    pub(crate) partition: TopicPartition,
+pub struct PartitionJobs {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: TopicPartition,
     /// `None` if the group has not begun to read the partition.
-    pub(crate) counts: Option<JobCounts>,
+    pub counts: Option<JobCounts>,
     /// `None` if the leader does not answer.
-    pub(crate) backlog: Option<Backlog>,
+    pub backlog: Option<Backlog>,
 }
 
 /// The jobs of a queue.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct QueueJobs {
-    pub(crate) has_group: bool,
+pub struct QueueJobs {
+    /// Whether the share group exists.
+    pub has_group: bool,
     /// Whether `partitions` lacks a topic that the caller may not describe.
-    pub(crate) has_hidden: bool,
+    pub has_hidden: bool,
     /// Sorted by topic and number.
-    pub(crate) partitions: Vec<PartitionJobs>,
+    pub partitions: Vec<PartitionJobs>,
     /// The dead letters that were neither sent again nor discarded; `None` if they are unknown.
-    pub(crate) letters: Option<i64>,
+    pub letters: Option<i64>,
 }
 
 impl fmt::Display for PartitionJobs {
@@ -66,27 +69,29 @@ impl fmt::Display for PartitionJobs {
 }
 
 impl PartitionJobs {
-    pub(crate) fn count(&self, field: fn(&JobCounts) -> i64) -> i64 {
+    /// The number of jobs in the state that `field` selects.
+    pub fn count(&self, field: fn(&JobCounts) -> i64) -> i64 {
         self.counts.as_ref().map_or(0, field)
     }
 
     /// The jobs that are due, and wait for a worker or their key.
-    pub(crate) fn waiting(&self) -> Option<i64> {
+    pub fn waiting(&self) -> Option<i64> {
         Some(self.backlog.as_ref()?.due + self.count(|it| it.free + it.blocked))
     }
 
-    pub(crate) fn delayed(&self) -> i64 {
+    /// The number of jobs that are not due yet.
+    pub fn delayed(&self) -> i64 {
         self.backlog.as_ref().map_or(0, |it| it.delayed) + self.count(|it| it.delayed)
     }
 
     /// The earliest end of a delay or a back-off.
-    pub(crate) fn next_due(&self) -> Option<Timestamp> {
+    pub fn next_due(&self) -> Option<Timestamp> {
         let seen = self.counts.as_ref().and_then(|it| it.next_due);
         seen.into_iter().chain(self.backlog.as_ref().and_then(|it| it.next_due)).min()
     }
 
     /// The unfinished offsets that have left the log. The coordinator learns of them only by a fetch.
-    pub(crate) fn lost(&self) -> i64 {
+    pub fn lost(&self) -> i64 {
         let next = self.count(|it| it.next);
         let log_start = self.backlog.as_ref().map_or(0, |it| it.log_start);
         // A new queue begins at 0, wherever the log does.
@@ -94,7 +99,7 @@ impl PartitionJobs {
     }
 
     /// The unfinished jobs that are due, and the age of the oldest one that waits.
-    pub(crate) fn lag(&self, now: Timestamp) -> Lag {
+    pub fn lag(&self, now: Timestamp) -> Lag {
         let waiting = self.waiting();
         let oldest = self.backlog.as_ref().and_then(|it| it.oldest);
         // The time of a delayed job says nothing about those that wait.
@@ -112,25 +117,26 @@ impl PartitionJobs {
 }
 
 impl QueueJobs {
-    pub(crate) fn count(&self, field: fn(&JobCounts) -> i64) -> i64 {
+    /// The number of jobs in the state that `field` selects.
+    pub fn count(&self, field: fn(&JobCounts) -> i64) -> i64 {
         self.partitions.iter().map(|one| one.count(field)).sum()
     }
 
     /// The waiting jobs and the age of the oldest one, as lower bounds if a part is unknown.
-    pub(crate) fn waiting(&self, now: Timestamp) -> Lag {
+    pub fn waiting(&self, now: Timestamp) -> Lag {
         let lacks_topics = self.has_hidden || (!self.has_group && self.partitions.is_empty());
         let known = self.partitions.iter().map(|one| Lag { records: one.waiting(), ..one.lag(now) });
         Lag::total(known.chain(lacks_topics.then(Lag::default)))
     }
 
     /// The workers of the topic that has the most. Coordinators count them once the upgrade is finalized.
-    pub(crate) fn workers(&self, image: &Image) -> Option<i64> {
+    pub fn workers(&self, image: &Image) -> Option<i64> {
         let most = self.partitions.iter().map(|one| one.count(|it| it.workers)).max();
         most.filter(|_| image.membership().supports(Feature::SlowJobs))
     }
 
     /// Gives `positions` the lag of their jobs. Finished and delayed jobs lie above the start offset, and are no lag.
-    pub(crate) fn correct(&self, positions: &mut [Position], now: Timestamp) {
+    pub fn correct(&self, positions: &mut [Position], now: Timestamp) {
         let lags: BTreeMap<_, _> = self.partitions.iter().map(|one| (one.partition, one.lag(now))).collect();
         for position in positions {
             position.jobs = lags.get(&position.partition).copied();
@@ -146,11 +152,12 @@ pub(crate) fn is_queue(image: &Image, group: &Group) -> bool {
 }
 
 /// The share group whose start offsets say how far the dead letters of the queue `id` were sent again.
-pub(crate) fn redrive_group(id: &str) -> String {
+pub fn redrive_group(id: &str) -> String {
     format!("{id}.redrive")
 }
 
-pub(crate) fn dead_letter_topic_name(image: &Image, id: &str) -> Option<String> {
+/// The topic for the dead letters of the group `id`, if it has one.
+pub fn dead_letter_topic_name(image: &Image, id: &str) -> Option<String> {
     image.group_configs().get(id)?.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()).cloned()
 }
 
@@ -160,7 +167,7 @@ fn unanswered(id: &str, why: &str) -> ServiceError {
 }
 
 /// Asks the coordinator of `id` for its counts.
-pub(crate) async fn counts(caller: &Caller, id: &str) -> Counted {
+pub async fn counts(caller: &Caller, id: &str) -> Counted {
     let image = caller.node.directory.image();
     if !image.membership().supports(Feature::Queues) {
         let text = "queues need a finalized upgrade: run `millrace cluster finalize`".to_owned();
@@ -170,7 +177,7 @@ pub(crate) async fn counts(caller: &Caller, id: &str) -> Counted {
 }
 
 /// Sends the coordinator of `id` a call that it answers with its counts. The call may arrive twice.
-pub(crate) async fn call(caller: &Caller, id: &str, call: &ShareCall, timeout: Duration) -> Counted {
+pub async fn call(caller: &Caller, id: &str, call: &ShareCall, timeout: Duration) -> Counted {
     if caller.node.directory.image().topic(CONSUMER_OFFSETS).is_none() {
         return Ok(None);
     }
@@ -206,7 +213,7 @@ fn partitions_of(topics: &[&Arc<Topic>], counts: Vec<JobCounts>) -> Vec<Partitio
 
 /// Counts the jobs of the groups `ids`, in that order, in the topics that the caller may describe. Each leader gets one
 /// question for them all.
-pub(crate) async fn measure(caller: &Caller, ids: &[String]) -> Vec<Result<QueueJobs, ServiceError>> {
+pub async fn measure(caller: &Caller, ids: &[String]) -> Vec<Result<QueueJobs, ServiceError>> {
     let image = &caller.node.directory.image();
     let deadline = caller.host.instant().after(ASKING_TIME);
     let may_see = |topic: &Topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name);
@@ -261,6 +268,6 @@ pub(crate) async fn measure(caller: &Caller, ids: &[String]) -> Vec<Result<Queue
 }
 
 /// Counts the jobs of one group.
-pub(crate) async fn measure_one(caller: &Caller, id: &str) -> Result<QueueJobs, ServiceError> {
+pub async fn measure_one(caller: &Caller, id: &str) -> Result<QueueJobs, ServiceError> {
     Ok(measure(caller, &[id.to_owned()]).await.pop().transpose()?.unwrap_or_default())
 }

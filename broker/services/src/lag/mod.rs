@@ -13,9 +13,9 @@
 //!
 //! A group whose id is longer than 255 bytes has no series in the metrics.
 
-pub(crate) mod backlog;
-pub(crate) mod coordinators;
-pub(crate) mod jobs;
+pub mod backlog;
+pub mod coordinators;
+pub mod jobs;
 pub(crate) mod leaders;
 pub(crate) mod positions;
 pub(crate) mod sample;

@@ -28,7 +28,7 @@ pub(crate) struct Group {
 
 /// The position of a group in one partition.
 #[derive(Debug, Clone)]
-pub(crate) struct Position {
+pub struct Position {
     pub(crate) topic: Arc<str>,
     pub(crate) partition: TopicPartition,
     pub(crate) committed: Option<Offset>,
@@ -43,9 +43,9 @@ pub(crate) struct Position {
 
 /// The lag in one or more partitions. `None` means unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Lag {
-    pub(crate) records: Option<i64>,
-    pub(crate) seconds: Option<f64>,
+pub struct Lag {
+    pub records: Option<i64>,
+    pub seconds: Option<f64>,
     /// Whether a partition has no commit, so that its member may be anywhere in the log.
     pub(crate) at_most: bool,
     /// Whether `records` leaves out a partition whose lag is unknown.
@@ -80,7 +80,7 @@ impl Lag {
     }
 
     /// Returns the records if those of every partition are known.
-    pub(crate) fn all_records(self) -> Option<i64> {
+    pub fn all_records(self) -> Option<i64> {
         self.records.filter(|_| !self.records_at_least)
     }
 }

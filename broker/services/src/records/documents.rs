@@ -3,7 +3,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use millrace_schemas::format::json_values;
+use millrace_pools::json_values;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 

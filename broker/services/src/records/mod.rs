@@ -18,7 +18,8 @@ mod writing;
 
 pub use conditional::unknown;
 pub use publish::{NewRecords, Produced, publish};
-pub(crate) use reading::jobs::{JobRecord, job_records};
+pub use reading::jobs::JobRecord;
+pub use reading::jobs::job_records;
 pub use search::{SearchResult, search};
 pub use tail::{Subscriber, Subscription};
 pub use timeline::{Timeline, timeline};

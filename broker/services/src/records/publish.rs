@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_schemas::registry::Choice;
+use millrace_metadata::application::Application;
 use millrace_types::schema::Part;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -19,9 +19,9 @@ use super::form::{self, Encoders};
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
 use crate::caller::Caller;
-use crate::error::{Reply, ServiceError};
+use crate::error::{Reply, ServiceError, StatusCode};
 use crate::questions::to_json;
-use crate::registry::{self, Refusal};
+use crate::schemas::SchemaChoice;
 
 /// The limits of the records of one request with a schema. Its defaults can make a small record large.
 const ENCODED_BYTES_MAX: usize = 16 << 20;
@@ -39,23 +39,6 @@ pub struct NewRecords {
     key_schema: Option<SchemaChoice>,
     /// The same for each `value`.
     value_schema: Option<SchemaChoice>,
-}
-
-/// A schema of the registry. `{}` is the latest version of the topic's subject.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SchemaChoice {
-    /// Another subject than that of the topic's strategy, which is `TOPIC-key` or `TOPIC-value` by default.
-    subject: Option<String>,
-    /// Another version than the latest.
-    version: Option<i32>,
-    /// An id, in place of a subject and a version.
-    id: Option<i32>,
-    /// The message of a Protobuf schema, if it is not the first one.
-    message: Option<String>,
-    /// Whether Avro's `bytes` and `fixed` have one character for each byte, as in Avro's JSON encoding, and not base64.
-    #[serde(default)]
-    avro_json: bool,
 }
 
 /// The outcomes of produced records.
@@ -92,11 +75,13 @@ pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Byte
         let topic = Topic::open(caller, &name)?;
         let mut encoders = Encoders::default();
         for (part, chosen) in Part::BOTH.into_iter().zip([key_schema, value_schema]) {
-            let Some(SchemaChoice { subject, version, id, message, avro_json }) = chosen else { continue };
-            let choice = Choice { subject, version, id, message, strategy: None, is_avro_json: avro_json };
-            let found = registry::encoder(&topic.caller, &name, part, choice).await;
-            let unusable = |refusal: Refusal| {
-                ServiceError::new(refusal.status(), "UNUSABLE_SCHEMA", format!("{}_schema: {refusal}", part.name()))
+            let Some(chosen) = chosen else { continue };
+            let found = match topic.caller.schemas() {
+                Some(schemas) => schemas.encoder(&topic.caller, &name, part, chosen).await,
+                None => Err((StatusCode::NOT_FOUND, Application::Registry.absence())),
+            };
+            let unusable = |(status, cause): (StatusCode, String)| {
+                ServiceError::new(status, "UNUSABLE_SCHEMA", format!("{}_schema: {cause}", part.name()))
             };
             encoders.0[part as usize] = Some(found.map_err(unusable)?);
         }

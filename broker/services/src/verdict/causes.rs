@@ -20,10 +20,10 @@ use utoipa::ToSchema;
 use super::placement::Note;
 use super::report::Fault;
 use super::survey::{AffectedPartitions, Brokers, Problem, Survey, survey};
-use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
 use crate::explain::{advice_for_reopening, advice_for_violation};
+use crate::mirrors::Alarm;
 use crate::tiers;
 use crate::unmovable::Unmovable;
 

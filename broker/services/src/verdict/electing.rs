@@ -53,7 +53,7 @@ mod tests {
     use super::super::report::{Fault, Report};
     use super::super::survey::Survey;
     use super::*;
-    use crate::tests::fake::Fake;
+    use crate::testing::Fake;
 
     /// Returns the status and the first cause, `seconds` after all partitions have begun an election.
     fn health(seconds: u64, reachable: &[i32], failed: &[i32]) -> serde_json::Value {

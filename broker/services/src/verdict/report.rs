@@ -21,9 +21,9 @@ use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::holdings::Holdings;
-use crate::adoption::Alarms;
 use crate::caller::{Caller, Question};
 use crate::error::ServiceError;
+use crate::mirrors::Alarms;
 use crate::questions::{from_json, to_json};
 
 const KIND: &str = "health";
@@ -265,7 +265,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
             not_ready: caller.host.why_not_ready(),
             concerns: caller.host.concerns().into_iter().chain(idle).chain(topics).chain(room()).collect(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
-            ..Report::of(&caller.node, now, Alarms::of(&caller))
+            ..Report::of(&caller.node, now, caller.mirror_alarms())
         })
     };
     host.work(Pool::Blocking, own).await

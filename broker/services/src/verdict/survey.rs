@@ -17,11 +17,11 @@ use tokio::sync::Mutex;
 use super::electing::is_electing;
 use super::placement::{Note, Placement};
 use super::report::{self, Corrupt, Fault, Report};
-use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::degraded;
 use crate::error::ServiceError;
 use crate::explain::Health;
+use crate::mirrors::Alarm;
 use crate::status::has_majority;
 use crate::unmovable::Unmovable;
 

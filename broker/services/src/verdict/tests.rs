@@ -16,7 +16,7 @@ use super::report::{Report, led_by};
 use super::stopping::{Effect, Effects, of_concerns};
 use super::survey::{Survey, has_safe_spread};
 use crate::explain::Health;
-use crate::tests::fake::Fake;
+use crate::testing::Fake;
 
 const THIRD: BrokerId = BrokerId(3);
 const SLOW: Degradation = Degradation::new(THIRD, Symptom::SlowDisk(500, 2), true);

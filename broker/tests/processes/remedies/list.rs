@@ -57,7 +57,9 @@ pub(super) fn assert_done(scene: &str, done: &[String]) {
 /// Reads a line as the binary does. Returns the name of clap's error.
 fn parse(line: &str) -> Result<(), String> {
     let words = ["millrace"].into_iter().chain(line.split(' ')).map(OsString::from);
-    millrace_cli::parse("1", words).map(drop).map_err(|error| format!("{:?}", error.kind()))
+    millrace_cli::parse("1", millrace_broker::apps::commands(), words)
+        .map(drop)
+        .map_err(|error| format!("{:?}", error.kind()))
 }
 
 fn root() -> PathBuf {

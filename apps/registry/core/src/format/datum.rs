@@ -5,12 +5,13 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use millrace_pools::json_values;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::error::SchemaError;
-use super::json_text::{check_depth, json_values};
+use super::json_text::check_depth;
 use super::limits::{ENCODED_BYTES, RECORD_DEPTH, RECORD_VALUES};
 use super::logical::{Decimal, read_decimal};
 

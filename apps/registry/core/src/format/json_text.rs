@@ -1,5 +1,6 @@
 //! JSON text within the limits of depth and of values.
 
+use millrace_pools::outside_strings;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -48,13 +49,6 @@ pub(super) fn is_json(text: &str) -> bool {
     serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
-/// Returns an upper bound of the values in JSON text, without allocating.
-///
-/// A value of 5 bytes can take 700 as part of a [`Value`], so a limit on the text's size does not bound that tree well.
-pub fn json_values(text: &[u8]) -> usize {
-    1 + outside_strings(text).filter(|byte| b"[{,".contains(byte)).count()
-}
-
 /// Counts the brackets outside of strings in double quotes.
 pub(super) fn check_depth(text: &[u8], opening: &[u8], closing: &[u8], limit: Limit) -> Result<(), SchemaError> {
     let mut depth = 0_usize;
@@ -67,14 +61,4 @@ pub(super) fn check_depth(text: &[u8], opening: &[u8], closing: &[u8], limit: Li
         }
     }
     Ok(())
-}
-
-fn outside_strings(text: &[u8]) -> impl Iterator<Item = &u8> {
-    let mut in_string = false;
-    let mut escaped = false;
-    text.iter().filter(move |byte| {
-        in_string ^= **byte == b'"' && !escaped;
-        escaped = in_string && **byte == b'\\' && !escaped;
-        !in_string
-    })
 }

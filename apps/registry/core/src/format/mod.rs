@@ -33,7 +33,7 @@ mod violation;
 pub use encoder::Encoder;
 pub use error::SchemaError;
 pub use identity::Identity;
-pub use json_text::{json_values, without_comments};
+pub use json_text::without_comments;
 pub use library::{SchemaCache, SchemaText};
 pub use limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_TOTAL_BYTES};
 pub use schema::{Format, Schema, Source, Strictness};

@@ -123,7 +123,7 @@ impl Schema {
         }
         let has_comments = format == Format::Avro && (text.contains("//") || text.contains("/*"));
         let text = if has_comments { json_text::without_comments(text) } else { text.to_owned() };
-        let values = if format == Format::Protobuf { 0 } else { json_text::json_values(text.as_bytes()) };
+        let values = if format == Format::Protobuf { 0 } else { millrace_pools::json_values(text.as_bytes()) };
         JSON_VALUES.check(values + all.iter().map(|source| source.schema.values).sum::<usize>())?;
         let model = match format {
             Format::Avro => {

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use bytes::Bytes;
+use millrace_pools::json_values;
 use millrace_types::schema::SchemaId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,7 +28,7 @@ use super::record::{
 };
 use super::request::DeletedFilter;
 use super::settings::Settings;
-use crate::format::{Identity, Schema, json_values};
+use crate::format::{Identity, Schema};
 
 /// The most JSON values in the key or the value of a record. Both are read as trees.
 pub(super) const VALUES_MAX: usize = 10_000;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use millrace_pools::json_values;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error::{Code, RegistryError};
 use super::names::{qualify, split};
-use crate::format::{Format, json_values};
+use crate::format::Format;
 
 /// The number by which records name their schema.
 pub type Id = i32;

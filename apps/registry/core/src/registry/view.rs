@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use millrace_pools::json_values;
 use millrace_types::Offset;
 use millrace_types::schema::{Part, SchemaUse, Strategy};
 use serde_json::Value;
@@ -17,7 +18,7 @@ use super::record::{Position, Record};
 use super::records::{self, Choice};
 use super::request::{Change, DeletedFilter, Query, ResponseOptions, SchemaSelector};
 use super::{delete, read, register, settings, survey};
-use crate::format::{Encoder, Schema, json_values};
+use crate::format::{Encoder, Schema};
 
 /// The most ids that another registry has retired, and that one change records in passing.
 const RETIREMENTS_MAX: usize = 100;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use millrace_client::{Header, ProducerRecord};
-use millrace_schemas::format::Encoder;
 use millrace_types::schema::Part;
 use serde_json::value::RawValue;
 
 use crate::input::{Members, compact};
+use crate::schemas::Encode;
 use crate::time::{self, SECONDS};
 
 /// The values stay text, since a tree would round numbers and sort names.
@@ -17,7 +17,7 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The encoders of keys and of values. A part without one is sent as it is.
 #[derive(Default)]
-pub struct Encoders(pub [Option<Encoder>; 2]);
+pub struct Encoders(pub [Option<Box<dyn Encode>>; 2]);
 
 impl Encoders {
     /// Encodes a key or value that is given as text.

@@ -47,7 +47,7 @@ impl KvPartition {
     }
 
     /// Reads linearizably. A read changes nothing, so it is repeated during an election.
-    pub(crate) async fn read(&self, query: &Query) -> Result<Page, ServiceError> {
+    pub async fn read(&self, query: &Query) -> Result<Page, ServiceError> {
         let topic = &self.topic;
         let request = kv::read_request(&self.place(), query);
         let mutes = &topic.caller.records.reads;

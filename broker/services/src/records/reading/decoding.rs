@@ -9,7 +9,7 @@ use millrace_types::schema::{Framed, Part};
 
 use super::hit::headers;
 use crate::records::form::Filter;
-use crate::registry::{Decoder, Name, name_of};
+use crate::schemas::{Decoder, Name, name_of};
 
 /// The most ids that are remembered. Binary records can look as if each named another one.
 const ASKED_MAX: usize = 10_000;

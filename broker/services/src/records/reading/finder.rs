@@ -20,7 +20,7 @@ use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use crate::host::ServiceHost;
 use crate::records::form::Filter;
-use crate::registry::{Decoder, Name, name_of, parts_of};
+use crate::schemas::{Decoder, Name, name_of, parts_of};
 
 /// How long the hits of one answer are decoded with their schemas.
 const DECODING_TIME: Duration = Duration::from_secs(1);

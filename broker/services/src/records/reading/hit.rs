@@ -9,7 +9,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use serde_json::{Value, json};
 
 use crate::records::form::{document, key_document};
-use crate::registry::{Decoded, Decoder, add_decoded, parts_of};
+use crate::schemas::{Decoded, Decoder, add_decoded, parts_of};
 
 /// The bytes that a record's own fields take in JSON and in memory, at most.
 const RECORD_BYTES: usize = 512;

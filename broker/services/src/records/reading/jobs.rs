@@ -11,22 +11,25 @@ use super::hit::Hit;
 use super::piece::batches;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::registry::{Lookup, name_of, parts_of};
+use crate::schemas::{name_of, parts_of};
 
 /// The least and the greatest limit of a job's JSON. The least holds any record of the default `max.message.bytes`.
 const WHOLE_BYTES: (usize, usize) = (8 << 20, 48 << 20);
 
 /// An acquired record.
-pub(crate) struct JobRecord {
-    pub(crate) partition: i32,
-    pub(crate) offset: Offset,
-    pub(crate) delivery_count: i16,
+pub struct JobRecord {
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: Offset,
+    /// The number of its deliveries so far.
+    pub delivery_count: i16,
     /// A JSON object, or the reason why there is none.
-    pub(crate) json: Result<String, String>,
+    pub json: Result<String, String>,
 }
 
 /// Returns the first acquired records of `data`, up to the one that fills `room` bytes. None is cut.
-pub(crate) async fn job_records(
+pub async fn job_records(
     caller: &Caller,
     topic: &Arc<str>,
     data: PartitionData,
@@ -39,7 +42,7 @@ pub(crate) async fn job_records(
     let hits = caller.records.work(&caller.requester, move || read(&name, &data, room, whole_max)).await?;
     let records = hits.iter().filter_map(|(_, _, hit)| hit.as_ref().ok());
     let names: Vec<_> = records.flat_map(|hit| parts_of(&hit.record).map(name_of)).collect();
-    let (decoder, _) = Lookup::new(caller, topic).find(names).await;
+    let (decoder, _) = caller.schema_lookup(topic).find(names).await;
     let write = move || {
         let mut jobs = Vec::new();
         let mut bytes = 0;

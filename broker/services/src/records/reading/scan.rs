@@ -15,15 +15,14 @@ use millrace_types::Offset;
 use super::decoding::Decoding;
 use super::fetcher::Fetcher;
 use super::finder::Finder;
+pub(crate) use super::finder::SearchGoal;
 use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use super::source::Source;
 use crate::capacity::Place;
 use crate::error::ServiceError;
 use crate::records::topic::Topic;
-use crate::registry::Lookup;
-
-pub(crate) use super::finder::SearchGoal;
+use crate::schemas::Lookup;
 
 /// With more bytes of hits, a scan ends instead of waiting for a quota.
 const PAUSED_BYTES: usize = 32 << 10;
@@ -58,7 +57,7 @@ pub(crate) async fn scan(
     let deadline = goal.deadline;
     let preferred = likely(goal.filter.key.as_deref(), topic.partitions()?);
     let mut fetcher = Fetcher::new(source, ranges, goal.order, preferred, place.bytes());
-    let mut lookup = Lookup::new(&topic.caller, &topic.name);
+    let mut lookup = topic.caller.schema_lookup(&topic.name);
     let decoding = if lookup.is_on() { Decoding::of(&goal.filter) } else { Decoding::default() };
     let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.host.clone());
     finder.decoding = decoding;

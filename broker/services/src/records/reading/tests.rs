@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields, marker_batch};
-use millrace_schemas::format::{Format, Schema};
 use millrace_types::schema::{Part, SchemaId};
 use millrace_types::{Instant, Marker, Offset, Producer, Random, TransactionFlow, TransactionOutcome};
 use serde_json::Value;
@@ -18,8 +17,29 @@ use super::lane::PartitionCursor;
 use super::piece::RecordRange;
 use super::report::Stopped;
 use crate::records::form::Filter;
-use crate::registry::Decoder;
-use crate::tests::fake::Fake;
+use crate::schemas::{Decode, Decoder};
+use crate::testing::Fake;
+
+/// A schema that decodes as an Avro enum does.
+#[derive(Debug)]
+struct Symbols(Vec<String>);
+
+impl Symbols {
+    fn of(symbols: &[&str]) -> Arc<dyn Decode> {
+        Arc::new(Self(symbols.iter().map(ToString::to_string).collect()))
+    }
+}
+
+impl Decode for Symbols {
+    fn format(&self) -> &'static str {
+        "AVRO"
+    }
+
+    fn decode(&self, payload: &[u8]) -> Result<String, String> {
+        let symbol = self.0.get(usize::from(payload[0] / 2)).ok_or("there is no such symbol")?;
+        Ok(format!("\"{symbol}\""))
+    }
+}
 
 /// A partition, and the records that a `read_committed` consumer would see in it.
 #[derive(Default)]
@@ -193,9 +213,7 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
 
 #[test]
 fn decoded_text_counts_towards_the_size_of_an_answer() {
-    let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(1_000));
-    let schemas =
-        [((Part::Value, SchemaId::Number(1)), (1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap())))];
+    let schemas = [((Part::Value, SchemaId::Number(1)), (1, Symbols::of(&[&"A".repeat(1_000)])))];
     let decoder = Decoder { schemas: schemas.into(), ..Decoder::default() };
     let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
     let piece =
@@ -215,8 +233,7 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
 /// Searches one batch for the text `SHIPPED`. Each value is the id of a schema and the index of a symbol. The user may
 /// read the schemas below 1,000, where the index 1 means that text. Returns the offsets found, and the last finder.
 fn shipped(values: &[(i32, u8)], goal: SearchGoal, is_certain: bool) -> (Vec<Offset>, Finder) {
-    let text = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}", "SHIPPED"]}}"#, "A".repeat(1_000));
-    let schema = Arc::new(Schema::parse(Format::Avro, &text, &[]).unwrap());
+    let schema = Symbols::of(&[&"A".repeat(1_000), "SHIPPED"]);
     let value = |(id, index): &(i32, u8)| [&[0][..], &id.to_be_bytes()[..], &[index * 2][..]].concat();
     let batch = values.iter().fold(BatchBuilder::new(0, Codec::None), |batch, it| batch.push(None, Some(&value(it))));
     let batches = batch.build().ok();

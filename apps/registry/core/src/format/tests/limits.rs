@@ -165,7 +165,7 @@ fn hostile_records_are_refused() {
 
 #[test]
 fn json_values_are_counted_before_a_tree_is_built() {
-    assert_eq!(crate::format::json_values(br#"{"a,[{\"":[1,"\\",2]}"#), 5);
+    assert_eq!(millrace_pools::json_values(br#"{"a,[{\"":[1,"\\",2]}"#), 5);
     let half = format!("{{'type':'string','x':[{}0]}}", "{'':0},".repeat(40_000));
     for format in [Avro, Json] {
         valid(format, &half);

@@ -1,0 +1,79 @@
+//! The schema registry (`docs/guides/schemas.md`).
+//!
+//! `core/` has the formats and the registry's state machine. [`service`] runs that on a host, `routes` serves Confluent's
+//! API, and `commands` has `millrace schema`.
+
+#![forbid(unsafe_code)]
+
+mod commands;
+mod routes;
+pub mod service;
+
+use std::sync::Arc;
+
+use millrace_cli::app::{self, AppCommand, Commands};
+use millrace_cli::schemas::SchemaClient;
+use millrace_http::app::Routes;
+use millrace_http::dialect::Dialect;
+use millrace_http::route::Route;
+use millrace_metadata::application::Application;
+use millrace_server::state::ServerState;
+use millrace_services::app::{BackgroundTask, Schemas, Service};
+use millrace_services::caller::{Caller, Question};
+use millrace_services::host::Task;
+
+/// The application, as the binary registers it.
+pub struct App;
+
+impl Service for App {
+    fn application(&self) -> Application {
+        Application::Registry
+    }
+
+    fn questions(&self) -> Vec<Question> {
+        service::questions()
+    }
+
+    fn tasks(&self, broker: &Caller) -> Vec<BackgroundTask> {
+        vec![Box::pin(service::run(broker.clone()))]
+    }
+
+    fn schemas(&self) -> Option<&dyn Schemas> {
+        Some(&service::RecordSchemas)
+    }
+}
+
+impl Routes for App {
+    fn routes(&self) -> Vec<Route> {
+        routes::routes()
+    }
+
+    fn openapi_patch(&self) -> Option<&'static str> {
+        Some(include_str!("routes/openapi.json"))
+    }
+
+    fn dialect(&self) -> Option<&dyn Dialect> {
+        Some(&routes::Confluent)
+    }
+
+    fn attach(&self, server: &Arc<ServerState>, broker: &Caller) -> Option<Task> {
+        let questions = server.clients.validations.take()?;
+        let broker = broker.clone();
+        Some(Box::new(move || service::serve_validations(broker, questions)))
+    }
+}
+
+impl Commands for App {
+    fn commands(&self) -> Vec<AppCommand> {
+        vec![AppCommand::new(
+            app::Task::Topics,
+            "schema",
+            "List, show, register, check and delete the schemas of the registry",
+            commands::schema::run,
+        )]
+    }
+
+    fn schemas(&self) -> Option<&dyn SchemaClient> {
+        Some(&commands::RegistryClient)
+    }
+}

@@ -1,0 +1,34 @@
+//! The applications of this build. No other code of the broker names their crates.
+
+use std::sync::LazyLock;
+
+use millrace_cli::app::Commands;
+use millrace_http::app::Routes;
+
+/// An application brings its service, its routes and its commands.
+trait App: Routes + Commands {}
+
+impl<T: Routes + Commands> App for T {}
+
+/// The help lists the commands of one task in this order.
+const APPS: &[&dyn App] = &[
+    &millrace_app_registry::App,
+    &millrace_app_backup::App,
+    &millrace_app_adoption::App,
+    &millrace_app_queues::App,
+    &millrace_app_keys::App,
+];
+
+/// Returns the applications for the HTTP interface, which also starts their services.
+#[must_use]
+pub fn routes() -> &'static [&'static dyn Routes] {
+    static ALL: LazyLock<Vec<&dyn Routes>> = LazyLock::new(|| APPS.iter().map(|app| *app as _).collect());
+    &ALL
+}
+
+/// Returns the applications for the command line.
+#[must_use]
+pub fn commands() -> &'static [&'static dyn Commands] {
+    static ALL: LazyLock<Vec<&dyn Commands>> = LazyLock::new(|| APPS.iter().map(|app| *app as _).collect());
+    &ALL
+}
