@@ -5,7 +5,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use actix_rt::System;
-use millrace_metadata::config::{ADMIN_LISTENER, LISTENERS, LOG_DIR, PEER_LISTENER};
+use millrace_metadata::config::{ADMIN_LISTENER, Application, LISTENERS, LOG_DIR, PEER_LISTENER};
 use millrace_node::fault::Faults;
 use millrace_server::config::{Config, Flags};
 use millrace_server::error::StartError;
@@ -14,6 +14,7 @@ use millrace_server::state::ServerState;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
+use crate::apps;
 use crate::ports::{ANY_PORT, ReservedPorts};
 use crate::start::{Addresses, Started, start};
 
@@ -34,6 +35,8 @@ pub struct Broker {
     pub(crate) config: Config,
     addresses: Addresses,
     faults: Faults,
+    /// The applications whose use it refuses.
+    missing: Vec<Application>,
     running: Option<Running>,
     _ports: ReservedPorts,
     /// The data directory, unless the configuration names one.
@@ -70,6 +73,15 @@ impl Broker {
         Ok(broker)
     }
 
+    /// Like [`Self::start`], but refuses the use of the applications `missing`, as a build without them does.
+    #[doc(hidden)]
+    pub fn start_lacking(config: &[(&str, &str)], missing: &[Application]) -> Result<Self, StartError> {
+        let mut broker = Self::prepare(config, Faults::default())?;
+        broker.missing.extend(missing);
+        broker.start_again()?;
+        Ok(broker)
+    }
+
     /// Returns a stopped broker with its ports and its directory.
     pub(crate) fn prepare(config: &[(&str, &str)], faults: Faults) -> Result<Self, StartError> {
         let is_set = |wanted: &str| config.iter().any(|(key, _)| key.eq_ignore_ascii_case(wanted));
@@ -87,7 +99,15 @@ impl Broker {
         }
         let config = Config::load(&Flags { config: None, values }, std::iter::empty())?;
         let addresses = Addresses::default();
-        Ok(Self { config, addresses, faults, running: None, _ports: reserved, _temporary: temporary })
+        Ok(Self {
+            config,
+            addresses,
+            faults,
+            missing: apps::missing(),
+            running: None,
+            _ports: reserved,
+            _temporary: temporary,
+        })
     }
 
     /// Stops the broker cleanly, if it runs. It keeps its data, its faults and its ports on 127.0.0.1.
@@ -109,10 +129,13 @@ impl Broker {
         }
         let config = self.config.clone();
         let faults = self.faults.clone();
+        let missing = self.missing.clone();
         let recorder = Recorder::new()?;
         let (report, started) = sync_channel(1);
         let (stop, stopped) = oneshot::channel();
-        let run = move || recorder.around(|| System::new().block_on(serve(config, faults, &recorder, report, stopped)));
+        let run = move || {
+            recorder.around(|| System::new().block_on(serve(config, faults, &missing, &recorder, report, stopped)))
+        };
         let thread = std::thread::Builder::new().name("broker".to_owned()).spawn(run).map_err(StartError::Thread)?;
         let ended = |_| StartError::Thread(std::io::Error::other("the broker's thread has panicked"));
         let (addresses, state) = started.recv().map_err(ended)??;
@@ -166,11 +189,12 @@ impl Drop for Broker {
 async fn serve(
     config: Config,
     faults: Faults,
+    missing: &[Application],
     recorder: &Recorder,
     report: SyncSender<Report>,
     stopped: oneshot::Receiver<()>,
 ) {
-    let Started { running, http, addresses, .. } = match start(config, recorder, None, Some(faults)).await {
+    let Started { running, http, addresses, .. } = match start(config, recorder, None, Some(faults), missing).await {
         Ok(started) => started,
         Err(error) => return drop(report.send(Err(error))),
     };
@@ -201,7 +225,7 @@ mod tests {
         write!(stream, "{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
-        let document = millrace_http::routes::document(crate::apps::routes());
+        let document = millrace_http::routes::document(apps::routes());
         let (method, target) = request.split_once(' ').unwrap();
         millrace_kit::openapi::check_against(&document, method, target, &response);
         response

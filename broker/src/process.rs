@@ -47,8 +47,9 @@ pub fn run(config: Config) -> Result<(), StartError> {
 async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bool, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let path = config.absolute_data_dir();
+    let missing = crate::apps::missing();
     let Started { running, http, banner, .. } = tokio::select! {
-        started = start(config, recorder, Some(filter), None) => started?,
+        started = start(config, recorder, Some(filter), None, &missing) => started?,
         signal = signals.wait() => {
             // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
             tracing::info!(%signal, "received a signal during startup; exiting");

@@ -51,6 +51,7 @@ fn checks(root: &Path, skip_tests: bool) -> Result<(), String> {
     // The linters mostly download, so they run beside the compiler.
     let (linters, clippy) = together(|| step("linters", || lint(root)), || clippy(root));
     clippy.and(linters)?;
+    step("the log without applications", || without_applications(root))?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {
         step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[]))?;
@@ -71,6 +72,13 @@ pub(crate) fn form(root: &Path) -> Result<(), String> {
 pub(crate) fn clippy(root: &Path) -> Result<(), String> {
     let command = ["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     step("clippy", || cargo::run(root, &command, &[]))
+}
+
+/// Checks that the binary compiles without the crates of `apps/`.
+fn without_applications(root: &Path) -> Result<(), String> {
+    let command =
+        ["clippy", "--quiet", "--locked", "-p", "millrace-broker", "--no-default-features", "--", "-D", "warnings"];
+    cargo::run(root, &command, &[])
 }
 
 /// Runs two steps side by side.

@@ -20,7 +20,7 @@ use millrace_client::Admin;
 use millrace_client::admin::TopicDescription;
 use millrace_http::app::Routes;
 use millrace_http::route::Route;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_server::state::ServerState;
 use millrace_services::app::{BackgroundTask, Mirrors, Service};
 use millrace_services::caller::{Caller, Question};

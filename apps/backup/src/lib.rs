@@ -12,7 +12,7 @@ pub mod service;
 use millrace_cli::app::{AppCommand, Commands, Task};
 use millrace_http::app::Routes;
 use millrace_http::route::Route;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_services::app::{BackgroundTask, Service, Undo};
 use millrace_services::caller::{Caller, Question};
 

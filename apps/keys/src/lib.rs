@@ -11,7 +11,7 @@ mod routes;
 use millrace_cli::app::{AppCommand, Commands, Task};
 use millrace_http::app::Routes;
 use millrace_http::route::Route;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_services::app::Service;
 
 /// The application, as the binary registers it.

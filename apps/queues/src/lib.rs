@@ -13,7 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_cli::app::{AppCommand, Commands, Task};
 use millrace_http::app::Routes;
 use millrace_http::route::Route;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_services::app::{BackgroundTask, Service};
 use millrace_services::caller::Caller;
 

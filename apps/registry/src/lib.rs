@@ -16,7 +16,7 @@ use millrace_cli::schemas::SchemaClient;
 use millrace_http::app::Routes;
 use millrace_http::dialect::Dialect;
 use millrace_http::route::Route;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_server::state::ServerState;
 use millrace_services::app::{BackgroundTask, Schemas, Service};
 use millrace_services::caller::{Caller, Question};

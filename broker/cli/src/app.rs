@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
 use futures_util::future::LocalBoxFuture;
 use millrace_client::Admin;
 use millrace_client::admin::TopicDescription;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use serde_json::Value;
 
 use crate::CliResult;

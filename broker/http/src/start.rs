@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_metadata::application::Application;
-use millrace_metadata::config::Share;
+use millrace_metadata::config::{Application, Share};
 use millrace_pools::Kind;
 use millrace_server::config::{ADMIN_LISTENER_NAME, Config};
 use millrace_server::error::StartError;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use millrace_metadata::ReplayError;
+use millrace_metadata::application::MissingApplication;
 use millrace_metadata::config::BrokerConfigErrors;
 use millrace_node::journals::SalvageError;
 use millrace_storage::wal::WalError;
@@ -203,6 +204,9 @@ pub enum StartError {
         /// Why the address is invalid.
         source: AddressError,
     },
+    /// The configuration or the cluster uses an application that this build lacks.
+    #[error("{0}")]
+    MissingApplication(MissingApplication),
     /// Settings contradict each other.
     #[error("{0}")]
     Contradiction(String),

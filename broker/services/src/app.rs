@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use futures_util::future::LocalBoxFuture;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_metadata::{Image, Topic};
 use millrace_types::schema::Part;
 

@@ -54,6 +54,7 @@ mod login;
 mod lost_markers;
 mod majority;
 mod memory;
+mod missing_applications;
 mod mistakes;
 mod operations;
 mod orphans;

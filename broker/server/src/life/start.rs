@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::{Contact, Directory};
+use millrace_metadata::application::Missing;
 use millrace_metadata::config::{STORAGE_FLUSH_THREADS, STORAGE_JOURNAL_MAX_BYTES, Share};
 use millrace_metadata::{Image, LocalState, PeerAddress};
 use millrace_node::host::{HostedMetadata, StoredHardState};
@@ -131,6 +132,7 @@ impl JoinedBroker {
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
+        Missing(config.broker.missing()).check_image(core.image()).map_err(StartError::MissingApplication)?;
         let copied_ids =
             (entered.is_restored && entered.is_alone).then(|| core.image().membership().schema_ids.clone());
         let JoinedDirectory { data_dir, port, contacts, is_copy, .. } = entered;

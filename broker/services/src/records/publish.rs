@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_metadata::application::Application;
+use millrace_metadata::config::Application;
 use millrace_types::schema::Part;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

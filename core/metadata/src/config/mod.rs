@@ -18,6 +18,7 @@
 
 pub(crate) mod access;
 mod adoption_keys;
+mod application;
 mod broker_config;
 mod broker_keys;
 mod client_metrics;
@@ -47,6 +48,7 @@ pub(crate) mod topic_rules;
 mod typed;
 
 pub use adoption_keys::*;
+pub use application::Application;
 pub use broker_config::BrokerConfigErrors;
 pub use broker_keys::*;
 pub use client_metrics::*;

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::application::Application;
 use super::{BrokerKey, startup_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct BrokerConfig {
     pub(super) values: BTreeMap<String, String>,
+    pub(super) missing: Vec<Application>,
 }
 
 // The values of sensitive keys, such as a private key, are left out (security S25).
@@ -26,6 +28,18 @@ impl BrokerConfig {
     #[must_use]
     pub fn configured<T>(&self, key: BrokerKey<T>) -> Option<&str> {
         self.values.get(key.name).map(String::as_str)
+    }
+
+    /// The configuration of a build that lacks the applications `missing`.
+    #[must_use]
+    pub fn lacking(self, missing: &[Application]) -> Self {
+        Self { missing: missing.to_vec(), ..self }
+    }
+
+    /// The applications that the broker's build lacks.
+    #[must_use]
+    pub fn missing(&self) -> &[Application] {
+        &self.missing
     }
 
     /// Every key that is set, with its value.

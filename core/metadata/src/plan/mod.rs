@@ -38,6 +38,7 @@ pub use self::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_e
 pub use self::brokers::outdated_brokers;
 pub(crate) use self::internal_config::configs as internal_configs;
 pub(crate) use self::switches::add_switches;
+use crate::application::Missing;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::image::Image;
@@ -73,6 +74,16 @@ impl CommandPlan {
 /// from `ids`. Planning is deterministic, and applying the returned entry to `image` never fails.
 #[must_use]
 pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan {
+    let planned = plan_command(image, ids, command);
+    let missing = Missing(image.local().config.missing());
+    let mut changes = planned.entry.iter().flat_map(|entry| &entry.changes);
+    match changes.try_for_each(|change| missing.check_change(image, change)) {
+        Ok(()) => planned,
+        Err(cause) => CommandPlan::refused(ErrorCode::PolicyViolation, &format!("The broker refuses this: {cause}.")),
+    }
+}
+
+fn plan_command(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan {
     match command {
         _ if !image.membership().is_open() && !helps_to_open(&command) => CommandPlan::refused(
             ErrorCode::BrokerNotAvailable,
