@@ -4,7 +4,7 @@
 //! which are valid only at the offset that it names. The log refuses them anywhere else, so two writers can never both
 //! build on the same state.
 //!
-//! The simulator does not run the registry. `apps/registry/core/src/registry/tests/races.rs` lets three registry cores make
+//! The simulator does not run the registry. `tests/races.rs` lets three registry cores make
 //! concurrent changes on a model of the log, with faults, and `losses.rs` beside it mixes losses with imports.
 //! `testing/checks/schemas.py` runs concurrent writers against real brokers.
 
