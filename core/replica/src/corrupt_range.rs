@@ -27,7 +27,7 @@ use millrace_types::{BrokerId, Instant, Offset};
 use crate::event::ReplicaEffect;
 use crate::hard_state::HardState;
 use crate::state::State;
-use crate::tiering::Tiering;
+use crate::tasks::tiering::Tiering;
 
 /// The time between two requests for the same batch, and between two jobs on a full disk.
 const RETRY: Duration = Duration::from_millis(250);

@@ -24,7 +24,7 @@ use self::repair_reads::RepairReads;
 use crate::event::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
-use crate::tiering::Tiering;
+use crate::tasks::tiering::Tiering;
 
 /// The maximum number of queued repairs. Any further corruption is found again by a later scrub.
 const MAX_REPAIRS: usize = 64;

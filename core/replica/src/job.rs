@@ -15,7 +15,7 @@ use millrace_tier::{Pack, Packed, Ticket};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::hard_state::HardState;
-use crate::keys::{Load, Loaded};
+use crate::tasks::keys::{Load, Loaded};
 
 /// The result of a [`DiskJob`].
 #[derive(Debug)]

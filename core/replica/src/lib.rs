@@ -40,7 +40,6 @@
 
 #![forbid(unsafe_code)]
 
-mod adoption;
 mod call;
 mod consensus;
 mod core;
@@ -53,15 +52,12 @@ mod force;
 mod hard_state;
 mod integrity;
 mod job;
-mod keys;
 mod leadership;
 mod lifecycle;
 mod log;
 mod members;
 mod memory;
 pub mod mutation;
-mod queues;
-pub mod redriven;
 mod reopening;
 mod replica;
 mod requests;
@@ -71,11 +67,11 @@ mod serving;
 mod settings;
 mod space;
 mod state;
+mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod tiering;
 mod traffic;
 mod view;
 mod windows;
@@ -87,7 +83,6 @@ pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, Replica
 pub use event::{QueueQuestion, UnfinishedJobs};
 pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
-pub use keys::Loaded;
 pub use memory::ReplicaMemory;
 pub use millrace_raft::{Invariant, InvariantViolation};
 pub use millrace_storage::Failure;
@@ -95,6 +90,8 @@ pub use replica::{Replica, ReplicaParts};
 pub use send_budget::{SEND_BUDGET_BYTES, SendBudget};
 pub use settings::{MAX_BATCH, Replication, log_config};
 pub use space::{DiskSpace, SpaceReport};
+pub use tasks::keys::Loaded;
+pub use tasks::queues::redriven;
 pub use traffic::TrafficCounter;
 pub use view::{Generation, Leadership, PartitionView};
 pub use witness::Witness;

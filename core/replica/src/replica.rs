@@ -19,7 +19,6 @@ use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::StateBefore;
-use crate::adoption::Adoption;
 use crate::consensus;
 use crate::core::Core;
 use crate::corrupt_range::CorruptRangeRepair;
@@ -34,7 +33,6 @@ use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::memory::ReplicaMemory;
-use crate::queues::Queues;
 use crate::reopening::{OpenJobs, Reopening};
 use crate::requests::Requests;
 use crate::reservation::Reservation;
@@ -43,7 +41,9 @@ use crate::serving::DelayedResponses;
 use crate::settings::Replication;
 use crate::space::DiskSpace;
 use crate::state::State;
-use crate::tiering::Tiering;
+use crate::tasks::adoption::Adoption;
+use crate::tasks::queues::Queues;
+use crate::tasks::tiering::Tiering;
 use crate::view::PartitionView;
 
 /// The arguments for creating a replica.

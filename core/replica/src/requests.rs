@@ -45,8 +45,8 @@ use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyT
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::log::{Entry, LogFailed};
-use crate::queues;
 use crate::state::State;
+use crate::tasks::queues;
 
 /// How long a request may wait for the local disk, even if the client's timeout is shorter.
 ///

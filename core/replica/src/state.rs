@@ -5,10 +5,10 @@ use std::sync::Arc;
 use millrace_raft::{Raft, RoleKind};
 use millrace_types::{Offset, TopicPartition};
 
-use crate::adoption::{Adoption, Stage};
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::LogWriter;
 use crate::memory::ReplicaMemory;
+use crate::tasks::adoption::{Adoption, Stage};
 use crate::view::PartitionView;
 
 /// The shared state of a replica.

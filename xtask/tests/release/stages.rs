@@ -16,7 +16,7 @@ fn a_part_of_the_candidate_runs_again_after_a_change_of_its_subject_or_its_check
     for (file, parts) in [
         ("docs/page.md", "soak\ntiered\ndegraded\nvolume\napplications\ninstall\n"),
         ("core/raft/src/lib.rs", ""),
-        ("core/replica/src/tiering.rs", "tiered\n"),
+        ("core/replica/src/tasks/tiering/mod.rs", "tiered\n"),
         ("testing/checks/brokers.py", "soak\n"),
         ("README.md", "install\n"),
     ] {

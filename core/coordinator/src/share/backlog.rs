@@ -1,7 +1,7 @@
 //! Tells a partition's leader which records a queue still needs (queues Q16).
 //!
 //! Retention must not delete unfinished jobs. So a leader that has found expired records, on its disk or in the remote
-//! store, first asks each queue of the topic for its oldest unfinished job (`core/replica/src/queues.rs`). Followers
+//! store, first asks each queue of the topic for its oldest unfinished job (`core/replica/src/tasks/queues/mod.rs`). Followers
 //! and mirrors delete only what a leader has deleted.
 //!
 //! - The leader asks anew before each deletion, since a queue's position can move back, as when an operator resets it.

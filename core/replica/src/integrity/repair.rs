@@ -25,7 +25,7 @@ use crate::job::DiskJob;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
-use crate::tiering::Tiering;
+use crate::tasks::tiering::Tiering;
 
 /// The timeout of a repair request to another replica.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,7 +9,6 @@ use millrace_storage::{Activity, DiskError, Failure, Recovery, ReopenedLog, wal}
 use millrace_types::{ErrorCode, Now};
 
 use super::Replica;
-use crate::adoption::Adoption;
 use crate::consensus;
 use crate::corrupt_range::CorruptRangeRepair;
 use crate::event::ReplicaEffect;
@@ -17,6 +16,7 @@ use crate::fetching::FetchState;
 use crate::hard_state::HardState;
 use crate::job::DiskJob;
 use crate::requests::Requests;
+use crate::tasks::adoption::Adoption;
 use crate::view::Leadership;
 
 impl Replica {

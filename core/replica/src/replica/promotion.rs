@@ -7,11 +7,11 @@ use millrace_raft::{Event, Refusal};
 use millrace_types::{Now, Offset};
 
 use super::Replica;
-use crate::adoption::Stage;
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::requests::Next;
 use crate::state::State;
+use crate::tasks::adoption::Stage;
 
 /// The time after which a leader tries again to append the markers at the cut.
 const RETRY: Duration = Duration::from_millis(250);

@@ -10,9 +10,9 @@ use super::Replica;
 use crate::event::ReplicaEffect;
 use crate::leadership;
 use crate::lifecycle::Phase;
-use crate::queues::Queues;
 use crate::state::State;
-use crate::tiering::Tiering;
+use crate::tasks::queues::Queues;
+use crate::tasks::tiering::Tiering;
 
 /// The shortest time that a timer is set to.
 const MIN_TIMER: Duration = Duration::from_millis(1);

@@ -3,10 +3,10 @@
 use millrace_types::ErrorCode;
 
 use super::Requests;
-use crate::adoption::Stage;
 use crate::call::PartitionOp;
 use crate::lifecycle::Phase;
 use crate::state::State;
+use crate::tasks::adoption::Stage;
 
 /// The reason why a replica does not take a call now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,10 +16,10 @@ use super::{FLUSH_TIMEOUT, Next, ProduceRequest, Requests, answer, append_epoch,
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
-use crate::keys::{Keys, Loaded, Source};
 use crate::lifecycle::Phase;
 use crate::log::Entry;
 use crate::state::State;
+use crate::tasks::keys::{Keys, Loaded, Source};
 
 /// The time after which a tombstone that could not be appended is tried again.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use millrace_types::{Instant, Offset, ProducerId};
 
 use super::early::{MAX_BYTES, MAX_CALLS, size};
 use crate::call::{PartitionOp, ReplyTo};
-use crate::keys::Keys;
+use crate::tasks::keys::Keys;
 
 #[derive(Debug)]
 pub(super) struct Contender {

@@ -7,10 +7,10 @@ use millrace_types::{ErrorCode, LeaderEpoch, Now};
 
 use super::purgatory::{Reply, Waiting};
 use super::{Next, Requests, answer, refuse};
-use crate::adoption::Stage;
 use crate::call::{PartitionAnswer, ReplyTo, SourceBatches};
 use crate::event::ReplicaEffect;
 use crate::state::State;
+use crate::tasks::adoption::Stage;
 
 impl Requests {
     pub(super) fn copy(

@@ -4,6 +4,8 @@
 //! or in the store, then asks every queue, and deletes the records that all have finished. Followers and mirrors only
 //! follow a leader's log start offset. The same answers give the size of each backlog.
 
+pub mod redriven;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
