@@ -145,6 +145,72 @@ pub enum PartitionOp {
     Describe,
 }
 
+/// The state that a replica must be in to take a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Nothing,
+    /// It has neither stopped nor failed.
+    OpenReplica,
+    /// It leads. The call waits if it may do so soon.
+    Leader,
+    /// As `Leader`, and no earlier call waits.
+    LeaderInOrder,
+    /// As `Leader`, and clients may write to the partition.
+    Writer,
+    /// It leads now, and has room for another measurement.
+    Measurement,
+}
+
+impl PartitionOp {
+    pub(crate) const fn needs(&self) -> Needs {
+        match self {
+            Self::Produce { .. } | Self::WriteMarker { .. } | Self::DeleteRecords { .. } => Needs::Writer,
+            Self::Copy(_) => Needs::LeaderInOrder,
+            Self::ReadKeys { .. } => Needs::Leader,
+            Self::Measure | Self::Hold { .. } | Self::Cut(_) => Needs::Measurement,
+            Self::Watch { .. } | Self::DescribeProducers => Needs::OpenReplica,
+            // The uploader of a leader takes an anchor until the replica has stopped.
+            Self::Anchor(_) | Self::Describe => Needs::Nothing,
+        }
+    }
+
+    /// The bytes that the call holds while it waits.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Produce { batches, .. } => batches.memory(),
+            Self::Copy(copy) => copy.batches.len(),
+            Self::ReadKeys { query, .. } => query.from.len() + query.prefix.as_ref().map_or(0, |prefix| prefix.len()),
+            Self::Watch { .. }
+            | Self::DeleteRecords { .. }
+            | Self::WriteMarker { .. }
+            | Self::Measure
+            | Self::Hold { .. }
+            | Self::Cut(_)
+            | Self::Anchor(_)
+            | Self::Describe
+            | Self::DescribeProducers => 0,
+        }
+    }
+
+    /// The time at which the call stops waiting.
+    pub(crate) fn deadline(&self) -> Instant {
+        match self {
+            Self::Produce { deadline, .. }
+            | Self::WriteMarker { deadline, .. }
+            | Self::ReadKeys { deadline, .. }
+            | Self::DeleteRecords { deadline, .. } => *deadline,
+            Self::Copy(copy) => copy.deadline,
+            Self::Watch { .. }
+            | Self::Measure
+            | Self::Hold { .. }
+            | Self::Cut(_)
+            | Self::Anchor(_)
+            | Self::Describe
+            | Self::DescribeProducers => Instant::NEVER,
+        }
+    }
+}
+
 /// The answer to a [`PartitionOp`].
 #[derive(Debug)]
 pub enum PartitionAnswer {

@@ -27,7 +27,7 @@ use millrace_types::{BrokerId, Instant, Offset};
 use crate::event::ReplicaEffect;
 use crate::hard_state::HardState;
 use crate::state::State;
-use crate::tasks::tiering::Tiering;
+use crate::task::RemoteCopy;
 
 /// The time between two requests for the same batch, and between two jobs on a full disk.
 const RETRY: Duration = Duration::from_millis(250);
@@ -124,15 +124,15 @@ impl CorruptRangeRepair {
     }
 
     /// Returns the work that is due. Otherwise asks the other replicas for the missing batches, if that is due.
-    pub(crate) fn settle(
+    pub(crate) fn next_work(
         &mut self,
         now: Instant,
         state: &State,
-        strategy: UncleanRecovery,
-        tiering: Option<&mut Tiering>,
+        remote: Option<&mut dyn RemoteCopy>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<CorruptRangeWork> {
-        let Range { start: from, end: upto } = state.log.stored().corrupt_range().filter(|_| self.deadline() <= now)?;
+        debug_assert!(self.deadline() <= now);
+        let Range { start: from, end: upto } = state.log.stored().corrupt_range()?;
         if self.missing.offset != Some(from) {
             self.missing = Missing {
                 offset: Some(from),
@@ -144,13 +144,18 @@ impl CorruptRangeRepair {
         if from < state.log.stored().local_start() && !std::mem::replace(&mut self.missing.has_tried_deleted, true) {
             return Some(CorruptRangeWork::PassDeleted);
         }
-        let limit =
-            if let UncleanRecovery::After(wait) = strategy { self.missing.since.after(wait) } else { Instant::NEVER };
+        let limit = match state.replication.unclean_recovery {
+            UncleanRecovery::After(wait) => self.missing.since.after(wait),
+            _ => Instant::NEVER,
+        };
         // Batches that this log has compacted have other sizes in the store.
-        let store = tiering.filter(|_| !self.missing.has_tried_store && from >= state.log.compacted().compared);
-        let asks_again = if store.is_some() { now.after(RETRY) } else { Instant::NEVER };
+        let may_ask_store = !self.missing.has_tried_store && from >= state.log.compacted().compared;
+        let asks_again = if may_ask_store && remote.is_some() { now.after(RETRY) } else { Instant::NEVER };
         let is_turn = state.is_alone() || self.is_turn_of_store(now);
-        let answer = store.filter(|_| is_turn).map(|store| store.read_for_repair(now, from..upto, state, out));
+        let answer = match remote {
+            Some(remote) if may_ask_store && is_turn => Some(remote.read_for_repair(now, from..upto, state, out)),
+            _ => None,
+        };
         let awaits_store = match answer {
             Some(RepairAnswer::Found { records, compared, .. }) if from >= compared => {
                 self.missing.has_tried_store = true;

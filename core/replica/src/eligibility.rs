@@ -103,7 +103,7 @@ impl Eligibility {
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
     /// The only voter of a partition leads in all these cases.
-    pub(crate) fn settle(
+    pub(crate) fn assess(
         &mut self,
         now: Now,
         state: &State,

@@ -1,5 +1,7 @@
 //! The interface of a replica with its host: the events that it takes and the effects that it asks for.
 
+use std::any::Any;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -177,6 +179,17 @@ pub enum ReplicaEvent {
     /// Shut down cleanly: hand leadership over, answer the waiting requests, flush, write the files that make the next
     /// start quick, then push [`ReplicaEffect::Stopped`].
     Stop,
+}
+
+impl ReplicaEvent {
+    /// Takes the output out of the event, if it is that of a task's job and has the type `T`.
+    pub(crate) fn into_task_output<T: Any>(self) -> ControlFlow<T, Self> {
+        let Self::JobDone(JobResult::Task(output)) = self else { return ControlFlow::Continue(self) };
+        match output.downcast() {
+            Ok(output) => ControlFlow::Break(*output),
+            Err(other) => ControlFlow::Continue(Self::JobDone(JobResult::Task(other))),
+        }
+    }
 }
 
 /// Everything that a replica asks of its host.

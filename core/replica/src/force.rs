@@ -131,7 +131,7 @@ impl Force {
 
     /// Tracks how long the partition has had no reachable leader. Refuses the pending request if the replica has failed
     /// or is stopping, since the configuration can then no longer be persisted.
-    pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn follow(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         self.note_leader(now, state);
         let is_stuck = self.leaderless_since.is_some_and(|since| since.after(FORCE_TIMEOUT) <= now.instant)
             && state.raft.withholds_partial_copy();

@@ -24,7 +24,7 @@ use self::repair_reads::RepairReads;
 use crate::event::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
-use crate::tasks::tiering::Tiering;
+use crate::task::RemoteCopy;
 
 /// The maximum number of queued repairs. Any further corruption is found again by a later scrub.
 const MAX_REPAIRS: usize = 64;
@@ -104,12 +104,10 @@ impl IntegrityTasks {
     }
 
     /// Starts the next job that is due: a check of suspected corruption, a repair, or a step of the scrub.
-    /// `gives_up` is [`crate::Replication::gives_up_corrupt`].
-    pub(crate) fn settle(
+    pub(crate) fn start_due_job(
         &mut self,
         now: Now,
-        gives_up: bool,
-        tiering: Option<&mut Tiering>,
+        remote: Option<&mut dyn RemoteCopy>,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) {
@@ -117,7 +115,7 @@ impl IntegrityTasks {
             self.check_later(offset);
         }
         self.check_suspicious(now, state, out);
-        self.repair(now, gives_up, tiering, state, out);
+        self.repair(now, remote, state, out);
         let discard = |files: Rebuild| StorageJob::background("discard a repair", move || files.discard());
         out.extend(self.abandoned.drain(..).map(discard).map(ReplicaEffect::DetachedJob));
         if self.scrub_due == Instant::NEVER && !self.is_busy {
@@ -160,7 +158,7 @@ impl IntegrityTasks {
                 Ok(())
             }
             IntegrityResult::NextIntact { id, records } => {
-                let records = records.filter(|_| !self.is_exchanging());
+                let records = if self.is_exchanging() { None } else { records };
                 self.repair_reads.searched(id, records, state, out);
                 Ok(())
             }

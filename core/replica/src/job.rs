@@ -1,8 +1,10 @@
 //! The slow disk work of a replica, which runs on storage threads.
 //!
 //! A new kind of job is added in two places: here, as a constructor of [`DiskJob`] with a variant of [`JobResult`], and
-//! in `Replica::job_done`, which handles the result. Hosts run all jobs alike.
+//! in `Replica::job_done`, which handles the result. A task uses `DiskJob::of_task` instead. Hosts run
+//! all jobs alike.
 
+use std::any::Any;
 use std::fmt;
 
 use bytes::Bytes;
@@ -11,11 +13,9 @@ use millrace_storage::{
     Pass, PassResult, PrepareJob, Prepared, ReopenJob, ReopenedLog, SetAsideJob, SnapshotJob, StorageJob, TailJob,
     TruncationDone, TruncationJob, WarmJob,
 };
-use millrace_tier::{Pack, Packed, Ticket};
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use millrace_types::{LeaderEpoch, Timestamp};
 
 use crate::hard_state::HardState;
-use crate::tasks::keys::{Load, Loaded};
 
 /// The result of a [`DiskJob`].
 #[derive(Debug)]
@@ -36,16 +36,12 @@ pub enum JobResult {
     Searched(LeaderEpoch, FirstBatches),
     /// Committed records were set aside before a truncation, or could not be.
     SetAside(Result<(), DiskError>),
-    /// Segments were read for their upload.
-    Packed(Ticket, Packed),
-    /// The producer snapshot at this offset is durable, so the offset can become the local start.
-    Secured(Result<Offset, LogError>),
     /// The producer snapshot for the fetch response with this token was read.
     Snapshot(u64, Result<Bytes, LogError>),
     /// The producer snapshot at the tail was stored, or could not be.
     TailStored(Result<(), LogError>),
-    /// Records were read for the key index.
-    KeysLoaded(Loaded),
+    /// The job of a task has ended. Only that task knows the type of its output.
+    Task(Box<dyn Any + Send>),
     /// Records for a follower were read into the page cache.
     Warmed {
         /// Identifies the fetch response that waits for the records.
@@ -67,7 +63,7 @@ impl DiskJob {
     pub(crate) fn prepare(job: PrepareJob) -> impl Iterator<Item = Self> {
         let part = |name, job: PrepareJob| Self::new(name, move || JobResult::Prepared(job.run()));
         let (growth, others) = job.split();
-        let others = others.map(move |job| Self { is_background: true, ..part("finish segments", job) });
+        let others = others.map(move |job| part("finish segments", job).in_background());
         growth.map(|job| part("allocate ahead", job)).into_iter().chain(others)
     }
 
@@ -76,17 +72,17 @@ impl DiskJob {
     }
 
     pub(crate) fn corrupt_range(job: CorruptRangeJob) -> Self {
-        Self { is_background: true, ..Self::new("repair a corrupt range", move || JobResult::CorruptRange(job.run())) }
+        Self::new("repair a corrupt range", move || JobResult::CorruptRange(job.run())).in_background()
     }
 
     pub(crate) fn reopen(job: ReopenJob, hard_state: HardState) -> Self {
         let work = move || JobResult::Reopened(job.run(), Box::new(hard_state));
-        Self { is_background: true, ..Self::new("open again", work) }
+        Self::new("open again", work).in_background()
     }
 
     /// The next step of `pass`. `now` is the wall-clock time.
     pub(crate) fn compact(pass: Box<Pass>, now: Timestamp) -> Self {
-        Self { is_background: true, ..Self::new("compact", move || JobResult::Compacted(pass.step(now))) }
+        Self::new("compact", move || JobResult::Compacted(pass.step(now))).in_background()
     }
 
     pub(crate) fn truncate(job: TruncationJob) -> Self {
@@ -94,19 +90,11 @@ impl DiskJob {
     }
 
     pub(crate) fn search(epoch: LeaderEpoch, search: BatchSearch) -> Self {
-        Self { is_background: true, ..Self::new("search batches", move || JobResult::Searched(epoch, search.run())) }
+        Self::new("search batches", move || JobResult::Searched(epoch, search.run())).in_background()
     }
 
     pub(crate) fn set_aside(job: SetAsideJob) -> Self {
-        Self { is_background: true, ..Self::new("set aside", move || JobResult::SetAside(job.run())) }
-    }
-
-    pub(crate) fn pack(ticket: Ticket, pack: Pack) -> Self {
-        Self { is_background: true, ..Self::new("pack objects", move || JobResult::Packed(ticket, pack.run())) }
-    }
-
-    pub(crate) fn secure(job: SnapshotJob) -> Self {
-        Self { is_background: true, ..Self::new("secure producers", move || JobResult::Secured(job.secure())) }
+        Self::new("set aside", move || JobResult::SetAside(job.run())).in_background()
     }
 
     pub(crate) fn snapshot(token: u64, job: SnapshotJob) -> Self {
@@ -117,8 +105,9 @@ impl DiskJob {
         Self::new("store producers", move || JobResult::TailStored(job.run()))
     }
 
-    pub(crate) fn load_keys(load: Load) -> Self {
-        Self::new("load keys", move || JobResult::KeysLoaded(load.run()))
+    /// A job whose output goes to `Task::complete`. No other task may use the type `T` for that.
+    pub(crate) fn of_task<T: Any + Send>(name: &'static str, work: impl FnOnce() -> T + Send + 'static) -> Self {
+        Self::new(name, move || JobResult::Task(Box::new(work())))
     }
 
     pub(crate) fn warm(token: u64, job: WarmJob) -> Self {
@@ -130,6 +119,10 @@ impl DiskJob {
 
     fn new(name: &'static str, work: impl FnOnce() -> JobResult + Send + 'static) -> Self {
         Self { name, is_background: false, work: Box::new(work) }
+    }
+
+    pub(crate) fn in_background(self) -> Self {
+        Self { is_background: true, ..self }
     }
 
     /// Returns the purpose of the job, for logs.

@@ -13,22 +13,20 @@
 //! # What is inside
 //!
 //! [`ReplicaEvent`] and [`ReplicaEffect`] are the interface. `replica.rs` passes each event to the part that it
-//! concerns. In its folder, `raft_effects.rs` does the same with the effects of the consensus, `start_and_stop.rs`
-//! begins and ends the life of a replica, and `settle.rs` gives the order of the work that may be due after any event.
+//! concerns. In its folder, `calls.rs` and `produce.rs` have the way of a call, and `raft_effects.rs` carries out the
+//! effects of the consensus. `start_and_stop.rs` begins and ends the life of a replica, and `settle.rs` gives the order
+//! of the work that may be due after any event.
 //!
 //! | part | holds |
 //! | --- | --- |
-//! | `requests.rs` | requests of clients: produces, deletions, watches, and the events that they wait for |
+//! | `requests.rs` | the requests that wait: produces, deletions, watches |
 //! | `log.rs`, `flush.rs` | the log and everything that writes to it: appends, flushes, truncations, retention, hard state |
 //! | `fetching.rs`, `serving.rs` | a follower's and a leader's side of a fetch |
 //! | `leadership.rs`, `eligibility.rs` | publishing the leader; whether another replica should lead |
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
-//! | `keys/` | the key index of a topic with conditional appends, its leases, and the check of conditions |
-//! | `memory.rs` | the charges for producers and keys, and the early expiry of producers |
-//! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
-//! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
-//! | `queues.rs` | retention spares unfinished jobs, and producers are refused if there are too many |
+//! | `memory.rs` | the charges for the replica's memory, and the early expiry of producers |
+//! | `task.rs`, `tasks/` | the parts that only some topics need, behind one trait; a plain topic has none |
 //! | `integrity.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `corrupt_range.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
 //! | `reopening.rs` | when a replica or witness opens again after a passing failure |
@@ -67,11 +65,13 @@ mod serving;
 mod settings;
 mod space;
 mod state;
+mod task;
 mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod timer;
 mod traffic;
 mod view;
 mod windows;
@@ -90,8 +90,7 @@ pub use replica::{Replica, ReplicaParts};
 pub use send_budget::{SEND_BUDGET_BYTES, SendBudget};
 pub use settings::{MAX_BATCH, Replication, log_config};
 pub use space::{DiskSpace, SpaceReport};
-pub use tasks::keys::Loaded;
-pub use tasks::queues::redriven;
+pub use tasks::redriven;
 pub use traffic::TrafficCounter;
 pub use view::{Generation, Leadership, PartitionView};
 pub use witness::Witness;

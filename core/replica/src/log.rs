@@ -12,13 +12,11 @@
 //! | `compaction.rs` | when the log is compacted, and the steps of a pass |
 //! | `scrub.rs` | checks of flushed records |
 //! | `copied.rs` | how far the logs were compacted from which records are copied |
-//! | `mirror.rs` | the appends of a mirror's leader |
 //! | `disk_health.rs` | whether the disk hangs or is full |
 
 mod compaction;
 mod copied;
 mod disk_health;
-mod mirror;
 mod recovery;
 mod retention;
 mod scrub;
@@ -33,7 +31,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
-use millrace_protocol::conditional::KeyedBatch;
 use millrace_storage::{
     Activity, AppendError, Appended, DiskError, Failure, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob,
 };
@@ -62,16 +59,9 @@ pub(crate) struct LogFailed;
 #[derive(Debug)]
 pub(crate) enum Entry {
     /// A producer's batch, with the token that it needs if it begins a transaction, and the offset that it must get.
-    Batches(ValidBatches, Option<VerificationToken>, Option<Offset>),
+    Batches { batches: ValidBatches, token: Option<VerificationToken>, at: Option<Offset> },
     /// The end of a transaction. With a token, the producer must not have written since the token was taken.
-    Marker(Marker, Option<VerificationToken>),
-}
-
-impl Entry {
-    /// The records of a batch for a topic with conditional appends.
-    pub(crate) fn keyed(&self) -> Option<&KeyedBatch> {
-        if let Self::Batches(batches, ..) = self { batches.keyed() } else { None }
-    }
+    Marker { marker: Marker, token: Option<VerificationToken> },
 }
 
 /// A replica's log, together with its pending flushes, truncations and WAL writes.
@@ -146,16 +136,20 @@ impl LogWriter {
 
     /// Appends a producer's batch or a marker in this epoch.
     pub(crate) fn append(&mut self, entry: Entry, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
-        let appended = match entry {
-            Entry::Batches(batches, token, _) => self.log.append_verified(batches, token, epoch, now),
-            Entry::Marker(marker, None) => self.log.append_marker(marker, epoch, now),
-            Entry::Marker(marker, Some(token)) => self.log.append_verified_marker(marker, token, epoch, now),
-        };
-        self.note_append(appended, now)
+        self.append_as_leader(now, |log| match entry {
+            Entry::Batches { batches, token, .. } => log.append_verified(batches, token, epoch, now),
+            Entry::Marker { marker, token: None } => log.append_marker(marker, epoch, now),
+            Entry::Marker { marker, token: Some(token) } => log.append_verified_marker(marker, token, epoch, now),
+        })
     }
 
-    /// Notes whether a leader's append has found the disk full, and passes its result on.
-    fn note_append<T>(&mut self, appended: Result<T, AppendError>, now: Now) -> Result<T, AppendError> {
+    /// Lets `append` append to the log, and notes whether it has found the disk full.
+    pub(crate) fn append_as_leader<T>(
+        &mut self,
+        now: Now,
+        append: impl FnOnce(&mut Log) -> Result<T, AppendError>,
+    ) -> Result<T, AppendError> {
+        let appended = append(&mut self.log);
         match &appended {
             Ok(_) => self.health.appended(),
             Err(error @ AppendError::Full(_)) => self.refused_for_space(now, error),

@@ -135,13 +135,7 @@ impl Members {
 
     /// Returns the Raft event for the next step towards the target, or `None` if this replica does not lead or no step
     /// is possible now. Pushes `TargetReached` once the members match the target of a reassignment.
-    pub(crate) fn settle(
-        &mut self,
-        now: Now,
-        state: &State,
-        min_in_sync: usize,
-        out: &mut Vec<ReplicaEffect>,
-    ) -> Option<Event> {
+    pub(crate) fn next_change(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
         if !state.leads() || state.lifecycle.phase() != Phase::Running {
             self.retry_at = Instant::NEVER;
             return None;
@@ -153,7 +147,7 @@ impl Members {
         let known = || MemberView {
             members,
             me: state.raft.me().key,
-            min_in_sync,
+            min_in_sync: state.replication.min_in_sync,
             successors: state.raft.successors(),
             is_reachable: &is_reachable,
             has_caught_up: &has_caught_up,

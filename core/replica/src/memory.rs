@@ -145,7 +145,7 @@ impl ReplicaMemory {
 
     /// Follows the producers of `log` and the bytes of the `keys` after a step. `epoch` is that of the leader, if one
     /// is known. Returns a report for that leader, if one is due.
-    pub(crate) fn settle(
+    pub(crate) fn recount(
         &mut self,
         now: Instant,
         epoch: Option<LeaderEpoch>,
@@ -173,7 +173,10 @@ impl ReplicaMemory {
         self.count_producers(idle_below, log);
 
         let before = self.sent.take();
-        let epoch = epoch.filter(|_| !leads)?;
+        if leads {
+            return None;
+        }
+        let epoch = epoch?;
         let has_producers = self.producers.amount() > 0;
         let lacks_producers = has_producers && !self.has_room(log);
         let lacks_keys = keys > 0 && self.keys.account().room() == 0;
@@ -250,8 +253,8 @@ impl ReplicaMemory {
     /// Checks that a leader and its followers have room for the producer of `entry`.
     pub(crate) fn admit(&mut self, entry: &Entry, log: &mut LogWriter) -> Result<(), AppendError> {
         match entry {
-            Entry::Batches(batches, ..) => self.admit_producer(batches.header().producer_id, false, log),
-            Entry::Marker(marker, _) => self.admit_producer(marker.producer.id, true, log),
+            Entry::Batches { batches, .. } => self.admit_producer(batches.header().producer_id, false, log),
+            Entry::Marker { marker, .. } => self.admit_producer(marker.producer.id, true, log),
         }
     }
 

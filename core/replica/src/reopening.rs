@@ -14,7 +14,7 @@
 //! 3. It reads its hard state from the write-ahead log, and recovers the log as a start does. Records above the failed
 //!    log's flushed offset are verified, written again and flushed before they count.
 //! 4. The consensus begins anew with that state. The view through which other threads read the log stays, so readers,
-//!    coordinators and key indexes see only a change of leader.
+//!    coordinators see only a change of leader.
 //!
 //! Reopening does not wait for readers, since a slow client could hold mapped bytes for ever. Instead, the files of a
 //! reopened log keep their length, as after a truncation. Reading mapped bytes beyond the end of a shortened file would
@@ -117,20 +117,24 @@ impl Reopening {
 
     /// Gives up all further attempts, because of a stop or a violated invariant.
     pub(crate) fn cancel(&mut self) {
-        self.0.iter_mut().for_each(|attempts| attempts.step = Step::Final);
+        if let Some(attempts) = &mut self.0 {
+            attempts.step = Step::Final;
+        }
     }
 
     /// Begins an attempt if one is due. `is_idle` tells whether all work of the failed replica has ended. A log takes
     /// its turn in `queue`; a witness has none.
-    pub(crate) fn settle(
+    pub(crate) fn begin_if_due(
         &mut self,
         now: Instant,
         is_idle: bool,
         queue: Option<&Scrubber>,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        let is_due = self.deadline() <= now;
-        let Some(attempts) = self.0.as_mut().filter(|_| is_due) else { return };
+        if self.deadline() > now {
+            return;
+        }
+        let Some(attempts) = &mut self.0 else { return };
         if !is_idle {
             attempts.step = Step::Paused(now.after(10 * POLL));
             return;
@@ -164,7 +168,7 @@ impl Reopening {
         out.push(ReplicaEffect::Reopened { suffix_lost });
     }
 
-    /// The time at which [`Reopening::settle`] has something to do.
+    /// The time at which [`Reopening::begin_if_due`] has something to do.
     pub(crate) fn deadline(&self) -> Instant {
         match self.step() {
             Some(Step::Paused(at) | Step::Queued(_, at)) => *at,

@@ -3,9 +3,12 @@
 mod before_corrupt_range;
 mod calls;
 mod invariants;
+mod memory_reports;
 mod offline;
-mod promotion;
+mod produce;
 mod raft_effects;
+mod removal;
+mod run_tasks;
 mod settle;
 mod start_and_stop;
 
@@ -15,8 +18,8 @@ use std::time::Duration;
 use millrace_pools::Owner;
 use millrace_raft::{Conditions, Configuration, Event, Raft, ReplicaInstance, Settings};
 use millrace_storage::{CorruptRangeWork, DiskError, Log, LogConfig, Recovery};
-use millrace_tier::{StoreHealth, Uploader};
-use millrace_types::{Instant, Now, Offset, TopicPartition};
+use millrace_tier::StoreHealth;
+use millrace_types::{ErrorCode, Instant, Now, Offset, TopicPartition};
 
 use self::invariants::StateBefore;
 use crate::consensus;
@@ -34,16 +37,16 @@ use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::memory::ReplicaMemory;
 use crate::reopening::{OpenJobs, Reopening};
-use crate::requests::Requests;
+use crate::requests::{Requests, refuse};
 use crate::reservation::Reservation;
 use crate::send_budget::SendBudget;
 use crate::serving::DelayedResponses;
 use crate::settings::Replication;
 use crate::space::DiskSpace;
-use crate::state::State;
-use crate::tasks::adoption::Adoption;
-use crate::tasks::queues::Queues;
-use crate::tasks::tiering::Tiering;
+use crate::state::{State, WriteGate};
+use crate::task::Notice;
+use crate::tasks::Tasks;
+use crate::timer::Timer;
 use crate::view::PartitionView;
 
 /// The arguments for creating a replica.
@@ -76,7 +79,7 @@ pub struct ReplicaParts {
     pub space: Arc<DiskSpace>,
     /// Whether the broker's remote store is that of the cluster.
     pub store: Arc<StoreHealth>,
-    /// The charges for its producers and keys.
+    /// The charges for its memory.
     pub memory: ReplicaMemory,
 }
 
@@ -91,22 +94,15 @@ pub struct Replica {
     serving: DelayedResponses,
     integrity: IntegrityTasks,
     corrupt_range: Option<Box<CorruptRangeRepair>>,
-    /// Only replicas with tiered storage pay for it.
-    tiering: Option<Box<Tiering>>,
-    /// Only leaders of topics with queues pay for it.
-    queues: Option<Box<Queues>>,
-    store: Arc<StoreHealth>,
+    tasks: Tasks,
     eligibility: Eligibility,
     members: Members,
     force: Force,
     reopening: Reopening,
     jobs: OpenJobs,
-    replication: Replication,
     timing: Box<Settings>,
     /// When a busy follower next writes its high watermark to the file `committed`.
     next_commit_note: Instant,
-    /// The wake-up time last requested from the host.
-    timer: Instant,
 }
 
 // The allocator's next size is 5 KiB, and a broker has up to 100,000 replicas. Box the state that is rarely there.
@@ -132,9 +128,12 @@ impl Replica {
                 raft: Raft::new(me, restored, settings, consensus::seed(partition, me)),
                 log: LogWriter::new(log, Arc::clone(&view), recovery, lacks_epochs, parts.check_interval),
                 lifecycle: Lifecycle::default(),
-                adoption: Adoption::new(replication.origin),
+                replication,
+                gate: WriteGate::default(),
                 view,
                 memory: Box::new(parts.memory),
+                store: parts.store,
+                timer: Timer::UNSET,
             },
             requests: Requests::default(),
             fetching: FetchState::default(),
@@ -142,18 +141,14 @@ impl Replica {
             serving: DelayedResponses::new(parts.fetch_max_bytes, parts.send_budget),
             integrity: IntegrityTasks::default(),
             corrupt_range,
-            tiering: None,
-            queues: None,
-            store: parts.store,
+            tasks: Tasks::default(),
             eligibility: Eligibility::default(),
             members: Members::default(),
             force: Force::default(),
             reopening: Reopening::default(),
             jobs: OpenJobs::default(),
-            replication,
             timing: Box::new(timing),
             next_commit_note: Instant::ZERO,
-            timer: Instant::NEVER,
         }
     }
 
@@ -193,7 +188,7 @@ impl Replica {
         self.state.log.set_clock_doubt(doubt);
     }
 
-    /// Charges the replica's producers and keys to `owner` from now on.
+    /// Charges the replica's memory to `owner` from now on.
     pub fn set_owner(&mut self, owner: &Owner) {
         self.state.memory.move_to(owner);
     }
@@ -246,16 +241,8 @@ impl Replica {
 
     /// The settings of the consensus.
     pub(crate) fn settings(&self) -> Settings {
-        let of_topic = consensus::settings(self.state.log.stored().config(), self.replication, &self.timing);
+        let of_topic = consensus::settings(self.state.log.stored().config(), self.state.replication, &self.timing);
         Settings { kept_copies: self.members.kept_copies(), ..of_topic }
-    }
-
-    /// Asks the host to wake the replica at `next`, unless an earlier timer is already set.
-    fn wake_at(&mut self, next: Instant, out: &mut Vec<ReplicaEffect>) {
-        if next < self.timer {
-            self.timer = next;
-            out.push(ReplicaEffect::Timer(next));
-        }
     }
 
     /// Dispatches an event to the component that handles it.
@@ -264,25 +251,24 @@ impl Replica {
             ReplicaEvent::Start => self.start(now, out),
             ReplicaEvent::Call { from, op } => self.call(now, from, op, out),
             ReplicaEvent::Calls(calls) => self.calls(now, calls, out),
-            ReplicaEvent::Cancel { from } => self.requests.cancel(from),
+            ReplicaEvent::Cancel { from } => {
+                self.requests.cancel(from);
+                self.notify_tasks(Notice::Cancelled(from), out);
+            }
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
             ReplicaEvent::JobDone(result) => self.job_done(now, result, out),
             ReplicaEvent::HardStateRead(stored) => self.hard_state_read(now, *stored, out),
-            ReplicaEvent::Stored(ticket, outcome) => {
+            ReplicaEvent::Stored(ticket, _) => {
                 self.jobs.end();
-                if let Some(tiering) = &mut self.tiering {
-                    tiering.answered(ticket, outcome);
-                }
+                self.complete_for_task(now, event, out);
                 if ticket == StoreTicket::Repair {
                     self.integrity.wake(now.instant);
-                    self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
+                    self.wake_corrupt_range(now);
                 }
             }
-            ReplicaEvent::QueueAnswered(question, jobs) => {
-                self.queues.iter_mut().for_each(|queues| queues.answered(&question, jobs));
-            }
-            ReplicaEvent::Timer => self.timer = Instant::NEVER,
+            ReplicaEvent::QueueAnswered(..) => self.complete_for_task(now, event, out),
+            ReplicaEvent::Timer => self.state.timer = Timer::UNSET,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
             ReplicaEvent::Peer { envelope, records } => self.receive(now, *envelope, records, out),
             ReplicaEvent::SessionUp(peer) => self.session_changed(now, peer.key.broker, Event::SessionUp(peer), out),
@@ -336,17 +322,6 @@ impl Replica {
             },
             JobResult::Searched(epoch, found) => self.requests.searched(epoch, found, &mut self.state, out),
             JobResult::SetAside(result) => self.state.log.set_aside_done(now, result, out),
-            JobResult::Packed(ticket, packed) => {
-                packed.corrupt_at().into_iter().for_each(|offset| self.integrity.check_later(offset));
-                if let Some(uploader) = self.uploader() {
-                    uploader.packed(ticket, packed);
-                }
-            }
-            JobResult::Secured(result) => {
-                if let Some(tiering) = &mut self.tiering {
-                    tiering.secured(now, result, &self.state);
-                }
-            }
             JobResult::Snapshot(token, snapshot) => self.serving.send_tail(token, snapshot, &self.state, out),
             JobResult::TailStored(stored) => {
                 if let Some(pause) = self.state.log.tail_stored(stored, out) {
@@ -354,17 +329,13 @@ impl Replica {
                     self.deliver_running(now, Event::AppendRefused, out);
                 }
             }
-            JobResult::KeysLoaded(loaded) => self.requests.keys_loaded(now, &loaded),
+            JobResult::Task(_) => self.complete_for_task(now, ReplicaEvent::JobDone(result), out),
             JobResult::Warmed { token } => {
                 if let Some(served) = self.serving.warmed(token, &self.state, &mut self.integrity, out) {
                     self.deliver(now, served, out);
                 }
             }
         }
-    }
-
-    fn uploader(&mut self) -> Option<&mut Uploader> {
-        self.tiering.as_mut()?.uploader()
     }
 
     fn flushed(&mut self, now: Now, upto: Offset, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
@@ -391,17 +362,21 @@ impl Replica {
                 self.work_on_corrupt_range(now, CorruptRangeWork::GiveUp, out)
             }
             Ok(Written::BeforeCorruptRange) => {
-                self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.resume(now.instant, false))
+                if let Some(corrupt_range) = &mut self.corrupt_range {
+                    corrupt_range.resume(now.instant, false);
+                }
             }
             Ok(Written::LogStart { start }) => {
                 self.raise_log_start(now, start, out);
-                self.requests.log_start_durable(token);
+                self.requests.deletions.durable(token);
             }
             Ok(Written::Tiered(state)) => self.state.log.set_tier_state(now, state),
             Ok(Written::Skip) => self.state.log.truncate(out),
             Ok(Written::Other) => {}
             Err(failed) => {
-                self.requests.write_failed(token, out);
+                if let Some(from) = self.requests.deletions.failed(token) {
+                    refuse(out, from, ErrorCode::KafkaStorageError);
+                }
                 self.give_up(failed, out);
             }
         }
@@ -419,9 +394,9 @@ impl Replica {
 
     fn configure(&mut self, now: Now, log: LogConfig, replication: Replication, out: &mut Vec<ReplicaEffect>) {
         self.state.log.configure(self.members.log_config(log));
-        self.queues.iter_mut().for_each(|queues| queues.begin_again());
-        self.replication = replication;
-        self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
+        self.notify_tasks(Notice::Configured, out);
+        self.state.replication = replication;
+        self.wake_corrupt_range(now);
         self.configure_consensus(now, out);
     }
 
@@ -458,7 +433,7 @@ impl Core for Replica {
             self.settle(now, out);
         }
         self.jobs.begin(&mut out[first_effect..]);
-        self.settle_offline(now, out);
+        self.reopen_if_failed(now, out);
         self.check(&before);
     }
 }

@@ -56,7 +56,7 @@ impl Reservation {
         self.is_limited = self.is_copy && may_wait(members, state.raft.me().key);
     }
 
-    /// Whether the replica may append `bytes` of fetched records. If not, it must not fetch until [`Self::settle`]
+    /// Whether the replica may append `bytes` of fetched records. If not, it must not fetch until [`Self::check_room`]
     /// returns true.
     pub(crate) fn admits(&mut self, now: Now, bytes: u64, state: &State) -> bool {
         if !self.is_limited {
@@ -77,7 +77,7 @@ impl Reservation {
     }
 
     /// Follows the replica's membership, and checks for room if that is due. Returns whether to fetch again.
-    pub(crate) fn settle(&mut self, now: Now, state: &State) -> bool {
+    pub(crate) fn check_room(&mut self, now: Now, state: &State) -> bool {
         // A copy without a leader cannot advance, so it leaves its claim to others.
         let is_copy = may_wait(state.raft.configuration(), state.raft.me().key)
             && state.raft.leader().is_some()

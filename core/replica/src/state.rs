@@ -1,14 +1,17 @@
-//! The state that all parts of a replica share. Each field is a separate type, and only its own methods change it.
+//! The state that all parts of a replica share.
 
 use std::sync::Arc;
 
-use millrace_raft::{Raft, RoleKind};
-use millrace_types::{Offset, TopicPartition};
+use millrace_raft::{Raft, Refusal, RoleKind};
+use millrace_tier::StoreHealth;
+use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
+use crate::call::Acks;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::LogWriter;
 use crate::memory::ReplicaMemory;
-use crate::tasks::adoption::{Adoption, Stage};
+use crate::settings::Replication;
+use crate::timer::Timer;
 use crate::view::PartitionView;
 
 /// The shared state of a replica.
@@ -18,10 +21,23 @@ pub(crate) struct State {
     pub(crate) raft: Raft,
     pub(crate) log: LogWriter,
     pub(crate) lifecycle: Lifecycle,
-    pub(crate) adoption: Adoption,
+    pub(crate) replication: Replication,
+    pub(crate) gate: WriteGate,
     /// The view that other threads read. Each part publishes its own values there.
     pub(crate) view: Arc<PartitionView>,
     pub(crate) memory: Box<ReplicaMemory>,
+    /// Whether the broker's remote store is that of the cluster.
+    pub(crate) store: Arc<StoreHealth>,
+    pub(crate) timer: Timer,
+}
+
+/// Shows each task whether another one keeps the writes of clients out of the log. The gate of a plain topic is open.
+#[derive(Debug, Default)]
+pub(crate) struct WriteGate {
+    /// Whether a task is the only writer of the log.
+    pub(crate) is_closed: bool,
+    /// The time until which a task lets the writes wait.
+    pub(crate) paused_until: Option<Instant>,
 }
 
 impl State {
@@ -49,9 +65,23 @@ impl State {
         self.is_elected() && self.raft.acknowledged().epoch == self.raft.epoch() && self.log.is_intact()
     }
 
-    /// Whether a leader may append records of this cluster. A mirror's leader may not (rule E7).
-    pub(crate) fn takes_writes(&self) -> bool {
-        self.adoption.stage() == Stage::Writing
+    /// Whether a leader may append records of this cluster.
+    pub(crate) const fn takes_writes(&self) -> bool {
+        !self.gate.is_closed
+    }
+
+    /// Returns the epoch in which to append a batch, or the reason to refuse it. Only acks=all requires enough in-sync
+    /// replicas.
+    pub(crate) fn append_epoch(&self, acks: Acks) -> Result<LeaderEpoch, Refusal> {
+        match self.raft.admission() {
+            Err(Refusal::NotEnoughReplicas) if acks != Acks::All => Ok(self.raft.epoch()),
+            admission => admission,
+        }
+    }
+
+    /// Whether work on the log may begin: the replica runs and does not stop, and its log is not being truncated.
+    pub(crate) fn is_at_work(&self) -> bool {
+        self.lifecycle.phase() == Phase::Running && !self.log.is_truncating()
     }
 
     /// Whether this replica has published itself as the leader in `view`. Only then does it accept writes.

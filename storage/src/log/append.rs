@@ -36,6 +36,14 @@ pub struct Appended {
     pub duplicate: bool,
 }
 
+impl Appended {
+    /// The offsets of the records.
+    #[must_use]
+    pub const fn offsets(&self) -> Range<Offset> {
+        self.base_offset..self.last_offset + 1
+    }
+}
+
 impl Log {
     /// Appends a producer's batch as the leader of `epoch`. Assigns the offsets and the epoch, and sets the timestamp
     /// if the topic uses LogAppendTime. The batch is appended completely or not at all.

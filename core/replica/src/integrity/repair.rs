@@ -25,7 +25,7 @@ use crate::job::DiskJob;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
-use crate::tasks::tiering::Tiering;
+use crate::task::RemoteCopy;
 
 /// The timeout of a repair request to another replica.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -281,8 +281,7 @@ impl IntegrityTasks {
     pub(super) fn repair(
         &mut self,
         now: Now,
-        gives_up: bool,
-        tiering: Option<&mut Tiering>,
+        remote: Option<&mut dyn RemoteCopy>,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) {
@@ -295,7 +294,7 @@ impl IntegrityTasks {
         let Some(repair) = self.repairs.front_mut() else { return };
         let others = others(&state.raft);
         let sources = source_count(state);
-        if gives_up {
+        if state.replication.gives_up_corrupt {
             repair.give_up_if_due(now, &others, state);
         } else if repair.is_giving_up() && repair.is_borrowing() {
             repair.asked = None;
@@ -321,14 +320,21 @@ impl IntegrityTasks {
             Some(search) => search.next_source(&others, &state.raft),
             None => others.get((repair.first_asked + repair.refusals) % sources.max(1)).copied(),
         };
-        if let Some(tiering) = tiering.filter(|_| is_due && to.is_none() && sources > others.len()) {
-            let answer = tiering.read_for_repair(now.instant, repair.wanted(), state, out);
+        let is_turn_of_store = to.is_none() && sources > others.len();
+        if is_due
+            && is_turn_of_store
+            && let Some(remote) = remote
+        {
+            let answer = remote.read_for_repair(now.instant, repair.wanted(), state, out);
             self.store_answered(now, answer, state);
-            return self.repair(now, gives_up, Some(tiering), state, out);
+            return self.repair(now, Some(remote), state, out);
         }
-        let Some(to) = to.filter(|_| is_due) else {
-            repair.again_at = now.instant.after(if sources == 0 { PAUSE } else { UNTIL_COMMITTED });
-            return;
+        let to = match to {
+            Some(to) if is_due => to,
+            _ => {
+                repair.again_at = now.instant.after(if sources == 0 { PAUSE } else { UNTIL_COMMITTED });
+                return;
+            }
         };
         self.last_request += 1;
         let token = self.last_request | if repair.is_giving_up() { WANTS_NEXT } else { 0 };

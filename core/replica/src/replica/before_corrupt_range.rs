@@ -24,21 +24,27 @@ impl Replica {
 
     /// Begins the work that is due. The only voter serves the records below its corrupt range until the store
     /// repairs it, or an operator gives it up.
-    pub(super) fn settle_corrupt_range(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        let repairs = self.repairs_corrupt_range();
-        let Some(corrupt_range) =
-            self.corrupt_range.as_mut().filter(|corrupt_range| repairs && corrupt_range.deadline() <= now.instant)
-        else {
+    pub(super) fn repair_corrupt_range(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        if !self.repairs_corrupt_range() {
+            return;
+        }
+        let Some(corrupt_range) = self.corrupt_range.as_mut().filter(|range| range.deadline() <= now.instant) else {
             return;
         };
-        let tiering = self.tiering.as_deref_mut();
-        match corrupt_range.settle(now.instant, &self.state, self.replication.unclean_recovery, tiering, out) {
+        match corrupt_range.next_work(now.instant, &self.state, self.tasks.remote_copy(), out) {
             Some(work) => self.work_on_corrupt_range(now, work, out),
             None if self.state.is_alone() && self.state.lifecycle.phase() == Phase::Opened => {
                 let corruption = corrupt_range.corruption.clone();
                 self.start_read_only(&corruption);
             }
             None => {}
+        }
+    }
+
+    /// Lets the repair look at the settings and the store again.
+    pub(super) fn wake_corrupt_range(&mut self, now: Now) {
+        if let Some(corrupt_range) = &mut self.corrupt_range {
+            corrupt_range.wake(now.instant);
         }
     }
 
@@ -63,7 +69,9 @@ impl Replica {
 
     /// Stops waiting for voters that an operator has given up. The replica can be forced once it takes part.
     pub(super) fn force_past_corrupt_range(&mut self, token: u64, out: &mut Vec<ReplicaEffect>) {
-        self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.is_forced = true);
+        if let Some(corrupt_range) = &mut self.corrupt_range {
+            corrupt_range.is_forced = true;
+        }
         out.push(ReplicaEffect::Forced { token, result: Err(ForceRefusal::Corrupt) });
     }
 
@@ -74,9 +82,10 @@ impl Replica {
         records: Bytes,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        let is_mine = envelope.to == self.state.raft.me().key;
-        let Some((corrupt_range, missing)) =
-            self.corrupt_range.as_mut().zip(self.state.log.stored().corrupt_range()).filter(|_| is_mine)
+        if envelope.to != self.state.raft.me().key {
+            return;
+        }
+        let Some((corrupt_range, missing)) = self.corrupt_range.as_mut().zip(self.state.log.stored().corrupt_range())
         else {
             return;
         };
@@ -140,7 +149,9 @@ impl Replica {
     /// Records that the replica is recovering, before its last flushed batch is replaced (rule R11).
     #[mutation(TrustEndOfCorruptRange => self.state.log.write_before_corrupt_range(Vec::new(), out))]
     fn doubt_end(&mut self, out: &mut Vec<ReplicaEffect>) {
-        self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.hard_state.recovering = true);
+        if let Some(corrupt_range) = &mut self.corrupt_range {
+            corrupt_range.hard_state.recovering = true;
+        }
         let record = millrace_storage::wal::Record::Recovering { tp: self.state.partition(), recovering: true };
         self.state.log.write_before_corrupt_range(vec![record], out);
     }

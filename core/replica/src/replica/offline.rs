@@ -16,13 +16,12 @@ use crate::fetching::FetchState;
 use crate::hard_state::HardState;
 use crate::job::DiskJob;
 use crate::requests::Requests;
-use crate::tasks::adoption::Adoption;
 use crate::view::Leadership;
 
 impl Replica {
     /// Notes a failure of the log, and begins an attempt to open it again if one is due. The jobs of this step must be
     /// counted already.
-    pub(super) fn settle_offline(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn reopen_if_failed(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let Some(failure) = self.state.log.stored().failure() else { return };
         if self.state.lifecycle.is_stopping() || self.state.view.violation().is_some() {
             return self.reopening.cancel();
@@ -34,8 +33,8 @@ impl Replica {
             self.reopening.fail(now.instant, self.state.partition(), failure, out);
         }
         let is_idle = self.state.log.is_idle() && self.jobs.have_ended();
-        self.reopening.settle(now.instant, is_idle, Some(self.state.log.stored().integrity()), out);
-        self.wake_at(self.reopening.deadline(), out);
+        self.reopening.begin_if_due(now.instant, is_idle, Some(self.state.log.stored().integrity()), out);
+        self.state.timer.wake_at(self.reopening.deadline(), out);
     }
 
     pub(super) fn hard_state_read(
@@ -107,12 +106,10 @@ impl Replica {
         let lacks_epochs = hard_state.epochs != log.epoch_cache().entries();
         self.integrity.reopened(log);
         self.renew_consensus(restored, may_have_lost(&recovery));
-        self.requests.refuse_all(ErrorCode::NotLeaderOrFollower, out);
+        self.refuse_all(ErrorCode::NotLeaderOrFollower, out);
         self.requests = Requests::default();
         self.fetching = FetchState::default();
-        self.tiering = None;
-        self.state.adoption = Adoption::new(self.replication.origin);
-        self.state.view.set_tier_status(None);
+        self.tasks.clear(&mut self.state, out);
         self.state.view.set_in_sync([].into());
         self.eligibility.reopened();
         self.reopening.succeed(now.instant, partition, recovery.suffix_lost, out);

@@ -81,7 +81,10 @@ impl Replica {
     /// remove a replica that can read all records. A voter goes on, since acknowledgements depend on it (rule B8).
     fn waits_for_store(&mut self, now: Now) -> bool {
         let votes = self.state.raft.configuration().is_data_voter(self.state.raft.me().key);
-        let Some(cause) = self.store.doubt().filter(|_| !votes && !self.store.is_verified()) else { return false };
+        if votes || self.state.store.is_verified() {
+            return false;
+        }
+        let Some(cause) = self.state.store.doubt() else { return false };
         tracing::warn!(partition = %self.state.partition(), cause, "the copy of a tiered partition waits for the store");
         self.fetching.pause_until(now.instant.after(Duration::from_secs(1)));
         true
@@ -237,7 +240,7 @@ impl Replica {
     pub(super) fn raise_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {
         if let Some(start) = self.state.log.raise_start(now, start) {
             self.deliver_running(now, Event::LogStart { start }, out);
-            // A fetch session reads an idle partition only when its watch fires, and a mirror follows this offset.
+            // A fetch session reads an idle partition only when its watch fires, and its reader may follow this offset.
             self.requests.wake_watchers(out);
             // The leader's DeleteRecords waits for the next fetch, and the refused records may fit now.
             if self.state.log.stored().is_disk_full() && self.fetching.deadline() != Instant::NEVER {

@@ -9,6 +9,7 @@ use crate::event::ReplicaEffect;
 use crate::leadership;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
+use crate::task::Notice;
 use crate::view::Leadership;
 
 impl Replica {
@@ -70,7 +71,7 @@ impl Replica {
             let epoch = self.state.raft.epoch();
             self.state.view.set_leadership(Leadership { epoch, leader: None, is_own: false });
         }
-        self.requests.refuse_all(ErrorCode::KafkaStorageError, out);
+        self.refuse_all(ErrorCode::KafkaStorageError, out);
     }
 
     /// Begins the shutdown. New calls are refused, but appended records are still flushed and acknowledged. Leadership
@@ -80,7 +81,9 @@ impl Replica {
             return;
         }
         self.state.lifecycle.stop();
-        self.requests.stop(out);
+        self.requests.refuse_early(out);
+        self.notify_tasks(Notice::Deposed(ErrorCode::NotLeaderOrFollower), out);
+        self.requests.refuse_reads(out);
         self.hand_over(now, out);
     }
 
@@ -116,7 +119,7 @@ impl Replica {
         if is_intact && self.state.raft.is_taking_part() && !self.is_closed(now, out) {
             return;
         }
-        self.requests.refuse_all(ErrorCode::NotLeaderOrFollower, out);
+        self.refuse_all(ErrorCode::NotLeaderOrFollower, out);
         self.state.lifecycle.end();
         out.push(ReplicaEffect::Stopped);
     }

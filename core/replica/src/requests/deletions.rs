@@ -6,18 +6,19 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Instant, Offset};
 
-use super::{Purgatory, Waiting, answer, refuse};
+use super::answer;
+use super::purgatory::{Purgatory, Waiting};
 use crate::call::{PartitionAnswer, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::state::State;
 
 /// The special `before` offset with which `DeleteRecords` asks to delete up to the high watermark.
-pub(super) const TO_HIGH_WATERMARK: Offset = -1;
+pub(crate) const TO_HIGH_WATERMARK: Offset = -1;
 
 /// Returns the offset up to which a deletion below `before` goes ahead, if it must wait for the rest. A new leader on a
 /// full disk may commit its epoch only after its followers have made room (rule H8).
 #[mutation(DeleteOnlyInCommittedEpoch => None)]
-pub(super) fn first_part(before: Offset, state: &State) -> Option<Offset> {
+pub(crate) fn deletable_before_commit(before: Offset, state: &State) -> Option<Offset> {
     let log = state.log.stored();
     let before = if before == TO_HIGH_WATERMARK { log.log_end() } else { before };
     let waits = state.raft.latest().is_none() && log.is_disk_full() && (0..=log.log_end()).contains(&before);
@@ -26,7 +27,7 @@ pub(super) fn first_part(before: Offset, state: &State) -> Option<Offset> {
 
 /// The pending DeleteRecords requests.
 #[derive(Debug, Default)]
-pub(super) struct Deletions {
+pub(crate) struct Deletions {
     /// Deletions that are not yet durable on this replica, by the token of their WAL write.
     writing: BTreeMap<u64, Waiting>,
     /// Deletions that are waiting for other replicas.
@@ -35,43 +36,42 @@ pub(super) struct Deletions {
 
 impl Deletions {
     /// Deletes the records below `before`.
-    pub(super) fn delete(
+    pub(crate) fn delete(
         &mut self,
         from: ReplyTo,
         before: Offset,
         deadline: Instant,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
-    ) {
+    ) -> Result<(), ErrorCode> {
         // Only committed records may be deleted. A new leader's high watermark may be stale until the start of its
         // epoch is committed, so it refuses deletions until then (rule R19).
-        let Some(high_watermark) = state.raft.latest() else {
-            return refuse(out, from, ErrorCode::NotLeaderOrFollower);
-        };
+        let high_watermark = state.raft.latest().ok_or(ErrorCode::NotLeaderOrFollower)?;
         if self.replicating.is_full() {
-            return refuse(out, from, ErrorCode::RequestTimedOut);
+            return Err(ErrorCode::RequestTimedOut);
         }
         if !(0..=high_watermark).contains(&before) {
-            return refuse(out, from, ErrorCode::OffsetOutOfRange);
+            return Err(ErrorCode::OffsetOutOfRange);
         }
-        match state.log.delete_records(before, out) {
-            Ok((start, Some(token))) => {
-                self.writing.insert(token, Waiting::for_deletion(from, start, deadline));
-            }
-            Ok((start, None)) => self.replicating.push(Waiting::for_deletion(from, start, deadline)),
-            Err(error) => refuse(out, from, error.error_code()),
+        let (start, token) = state.log.delete_records(before, out).map_err(|error| error.error_code())?;
+        let waiting = Waiting::for_deletion(from, start, deadline);
+        if let Some(token) = token {
+            self.writing.insert(token, waiting);
+        } else {
+            self.replicating.push(waiting);
         }
+        Ok(())
     }
 
     /// Called when the WAL write `token` is durable. Its deletion now waits for the other replicas.
-    pub(super) fn durable(&mut self, token: u64) {
+    pub(crate) fn durable(&mut self, token: u64) {
         if let Some(request) = self.writing.remove(&token) {
             self.replicating.push(request);
         }
     }
 
     /// Removes the deletion whose WAL write `token` has failed, and returns its caller.
-    pub(super) fn failed(&mut self, token: u64) -> Option<ReplyTo> {
+    pub(crate) fn failed(&mut self, token: u64) -> Option<ReplyTo> {
         self.writing.remove(&token).map(|request| request.from)
     }
 

@@ -1,123 +1,102 @@
-//! Writes that arrive before the replica leads, or while it hands leadership over. They wait in a bounded queue until
-//! the new leader is known. Writes and reads wait here for the key index too, and for the cut of a mirror or of a
-//! restore point.
+//! Calls that arrive before the replica can take them: before it leads, while it hands leadership over, or while a task
+//! is not ready. They wait in a bounded queue, and a leader tries them again at the end of each step.
 
 use std::collections::VecDeque;
 
-use millrace_types::Instant;
+use millrace_types::{ErrorCode, Instant};
 
+use super::FLUSH_TIMEOUT;
 use crate::call::{PartitionOp, ReplyTo};
 
-/// The maximum number of queued writes.
-pub(super) const MAX_CALLS: usize = 1_000;
-/// The maximum total size of the queued record batches, in bytes.
-pub(super) const MAX_BYTES: usize = 16 << 20;
-
-/// Writes that are waiting for an election, in arrival order. Clients write to a partition as soon as they learn of it.
-/// An election takes only a few milliseconds, whereas an error would cost the client a retry backoff.
+/// The calls that wait, in arrival order. Clients write to a partition as soon as they learn of it. An election takes
+/// only a few milliseconds, whereas an error would cost the client a retry backoff.
+///
+/// Invariant: `bytes` is the sum of the calls' sizes.
 #[derive(Debug, Default)]
-pub(super) struct EarlyWrites {
+pub(crate) struct EarlyCalls {
     calls: VecDeque<(ReplyTo, PartitionOp)>,
     bytes: usize,
+    has_paused_writes: bool,
 }
 
-impl EarlyWrites {
-    /// Queues a write, or returns `Err(from)` if the queue is full. `from` is the caller. If a produce has no deadline
-    /// of its own, it expires at the time `latest`.
-    pub(super) fn push(&mut self, from: ReplyTo, op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
-        if self.calls.len() >= MAX_CALLS || self.bytes + size(&op) > MAX_BYTES {
-            return Err(from);
+impl EarlyCalls {
+    /// The maximum number of queued calls.
+    pub(crate) const MAX_CALLS: usize = 1_000;
+    /// The maximum total size of the queued calls, in bytes.
+    pub(crate) const MAX_BYTES: usize = 16 << 20;
+
+    /// Queues a call, or returns its error if the queue is full. During an election the new leader is not known yet, so
+    /// a client that was refused would not know where to go, and would retry in vain.
+    pub(crate) fn push(&mut self, now: Instant, from: ReplyTo, op: PartitionOp) -> Result<(), ErrorCode> {
+        if self.calls.len() >= Self::MAX_CALLS || self.bytes + op.size() > Self::MAX_BYTES {
+            return Err(ErrorCode::NotLeaderOrFollower);
         }
-        self.push_unchecked(from, op, latest);
+        self.push_unchecked(now, from, op);
         Ok(())
     }
 
-    /// As [`Self::push`], but the write may exceed the bounds. The queue must not be overfull already.
-    pub(super) fn push_unchecked(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) {
+    /// Queues a write that has met a pause of the write gate. It may exceed the bounds.
+    pub(crate) fn push_paused(&mut self, now: Instant, from: ReplyTo, op: PartitionOp) {
+        debug_assert!(!self.is_overfull(), "only one write exceeds the bounds");
+        self.has_paused_writes = true;
+        self.push_unchecked(now, from, op);
+    }
+
+    fn push_unchecked(&mut self, now: Instant, from: ReplyTo, mut op: PartitionOp) {
         if let PartitionOp::Produce { deadline, .. } | PartitionOp::WriteMarker { deadline, .. } = &mut op
             && *deadline == Instant::NEVER
         {
-            *deadline = latest;
+            *deadline = now.after(FLUSH_TIMEOUT);
         }
-        self.bytes += size(&op);
+        self.bytes += op.size();
         self.calls.push_back((from, op));
     }
 
-    pub(super) fn is_overfull(&self) -> bool {
-        self.calls.len() > MAX_CALLS || self.bytes > MAX_BYTES
+    /// Whether [`Self::push_paused`] has queued a write since the calls were last taken.
+    pub(crate) const fn has_paused_writes(&self) -> bool {
+        self.has_paused_writes
+    }
+
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.calls.len() > Self::MAX_CALLS || self.bytes > Self::MAX_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
 
-    /// Whether each of the calls needs the key index.
-    pub(super) fn all_need_keys(&self) -> bool {
-        self.calls.iter().all(|(_, op)| matches!(op, PartitionOp::Produce { .. } | PartitionOp::ReadKeys { .. }))
+    pub(crate) fn ops(&self) -> impl Iterator<Item = &PartitionOp> {
+        self.calls.iter().map(|(_, op)| op)
     }
 
-    /// Takes all waiting writes, in order.
-    pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, PartitionOp)> {
-        self.bytes = 0;
-        std::mem::take(&mut self.calls)
+    /// Takes all calls, in order.
+    pub(crate) fn take(&mut self) -> VecDeque<(ReplyTo, PartitionOp)> {
+        std::mem::take(self).calls
     }
 
-    /// Drops the write of a caller that has left.
+    /// Drops the call of a caller that has left.
     pub(super) fn cancel(&mut self, from: ReplyTo) {
-        let call = self.calls.iter().position(|(caller, _)| *caller == from).and_then(|at| self.calls.remove(at));
-        self.bytes -= call.map_or(0, |(_, op)| size(&op));
+        if let Some(place) = self.calls.iter().position(|(caller, _)| *caller == from)
+            && let Some((_, op)) = self.calls.remove(place)
+        {
+            self.bytes -= op.size();
+        }
     }
 
-    /// Takes the writes whose deadline has passed.
+    /// Drops the calls whose deadline has passed, and returns their callers.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<ReplyTo> {
         if self.deadline() > now {
             return Vec::new();
         }
         let (expired, left): (VecDeque<_>, VecDeque<_>) =
-            std::mem::take(&mut self.calls).into_iter().partition(|(_, op)| deadline(op) <= now);
+            std::mem::take(&mut self.calls).into_iter().partition(|(_, op)| op.deadline() <= now);
         self.calls = left;
-        self.bytes = self.calls.iter().map(|(_, op)| size(op)).sum();
+        self.bytes = self.ops().map(PartitionOp::size).sum();
         expired.into_iter().map(|(from, _)| from).collect()
     }
 
     /// The earliest deadline.
     pub(super) fn deadline(&self) -> Instant {
-        self.calls.iter().map(|(_, op)| deadline(op)).min().unwrap_or(Instant::NEVER)
-    }
-}
-
-pub(super) fn size(op: &PartitionOp) -> usize {
-    match op {
-        PartitionOp::Produce { batches, .. } => batches.memory(),
-        PartitionOp::Copy(copy) => copy.batches.len(),
-        PartitionOp::ReadKeys { query, .. } => {
-            query.from.len() + query.prefix.as_ref().map_or(0, |prefix| prefix.len())
-        }
-        PartitionOp::Watch { .. }
-        | PartitionOp::DeleteRecords { .. }
-        | PartitionOp::WriteMarker { .. }
-        | PartitionOp::Measure
-        | PartitionOp::Hold { .. }
-        | PartitionOp::Cut(_)
-        | PartitionOp::Anchor(_)
-        | PartitionOp::Describe
-        | PartitionOp::DescribeProducers => 0,
-    }
-}
-
-pub(super) fn deadline(op: &PartitionOp) -> Instant {
-    match op {
-        PartitionOp::Produce { deadline, .. }
-        | PartitionOp::WriteMarker { deadline, .. }
-        | PartitionOp::ReadKeys { deadline, .. }
-        | PartitionOp::DeleteRecords { deadline, .. } => *deadline,
-        PartitionOp::Copy(copy) => copy.deadline,
-        PartitionOp::Watch { .. }
-        | PartitionOp::Measure
-        | PartitionOp::Hold { .. }
-        | PartitionOp::Cut(_)
-        | PartitionOp::Anchor(_)
-        | PartitionOp::Describe
-        | PartitionOp::DescribeProducers => Instant::NEVER,
+        self.ops().map(PartitionOp::deadline).min().unwrap_or(Instant::NEVER)
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Instant, Offset};
 
-use super::{answer, refuse};
+use super::{Next, answer, refuse};
 use crate::call::{PartitionAnswer, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::state::State;
@@ -32,31 +32,33 @@ struct Answer {
 
 /// The answers of one epoch. Invariant: their ends, probes and deadlines never fall, and `bytes` is their size.
 #[derive(Debug, Default)]
-pub(super) struct HeldAnswers {
+pub(crate) struct HeldAnswers {
     answers: VecDeque<Answer>,
     bytes: usize,
 }
 
 impl HeldAnswers {
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.answers.len() >= MAX_ANSWERS || self.bytes >= MAX_BYTES
     }
 
     /// The size of the waiting pages.
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.bytes as u64
     }
 
-    /// Holds an answer. The caller must then ask Raft for a probe.
-    pub(super) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) {
+    /// Holds an answer, and asks for its probe.
+    pub(crate) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) -> Next {
+        debug_assert!(!self.is_full());
         let end = state.log.stored().log_end();
         let probe = state.raft.next_probe();
         self.bytes += size(&answer);
         self.answers.push_back(Answer { to, answer, end, probe, deadline: now.after(TIMEOUT) });
+        Next::Probe
     }
 
     /// Sends the answers that have become safe, and fails those that have waited too long.
-    pub(super) fn release(&mut self, state: &State, now: Instant, out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn release(&mut self, state: &State, now: Instant, out: &mut Vec<ReplicaEffect>) {
         let is_safe = |held: &Answer| is_committed(held.end, state) && is_confirmed(held.probe, state);
         while let Some(held) = self.answers.pop_front_if(|held| is_safe(held) || held.deadline <= now) {
             self.bytes -= size(&held.answer);
@@ -68,11 +70,11 @@ impl HeldAnswers {
         }
     }
 
-    pub(super) fn take(&mut self) -> impl Iterator<Item = ReplyTo> + use<> {
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = ReplyTo> + use<> {
         std::mem::take(self).answers.into_iter().map(|held| held.to)
     }
 
-    pub(super) fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.answers.front().map_or(Instant::NEVER, |held| held.deadline)
     }
 }

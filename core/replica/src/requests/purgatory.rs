@@ -14,22 +14,22 @@ const MAX_BYTES: usize = 256 << 20;
 
 /// The kind of answer that a waiting append gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Records { log_append_time: Timestamp },
     Marker { is_repeated: bool, first_offset: Offset },
 }
 
 /// A request that waits for an offset to reach `end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Waiting {
-    pub(super) from: ReplyTo,
-    pub(super) base_offset: Offset,
+pub(crate) struct Waiting {
+    pub(crate) from: ReplyTo,
+    pub(crate) base_offset: Offset,
     /// The offset after the request's last record.
-    pub(super) end: Offset,
-    pub(super) reply: Reply,
+    pub(crate) end: Offset,
+    pub(crate) reply: Reply,
     /// The size of the request's batch in bytes.
-    pub(super) bytes: usize,
-    pub(super) deadline: Instant,
+    pub(crate) bytes: usize,
+    pub(crate) deadline: Instant,
 }
 
 impl Waiting {
@@ -74,21 +74,16 @@ impl Purgatory {
         self.waiting.insert(place, request);
     }
 
-    /// Takes the next request whose awaited offset is at or below `high_watermark`. For acks=1 and for deletions, the
-    /// caller passes the durable offset or the log start offset instead of the high watermark.
-    pub(super) fn release(&mut self, high_watermark: Offset) -> Option<Waiting> {
-        let (place, _) = self.waiting.first_key_value()?;
-        if place.0 > high_watermark {
-            return None;
-        }
-        let place = *place;
-        self.remove(place)
+    /// Takes the next request whose awaited offset is at or below `reached`.
+    pub(super) fn release(&mut self, reached: Offset) -> Option<Waiting> {
+        let (&(end, arrival), _) = self.waiting.first_key_value()?;
+        if end <= reached { self.remove((end, arrival)) } else { None }
     }
 
     /// Takes the next request whose deadline has passed.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Waiting> {
         let (deadline, place) = *self.deadlines.first()?;
-        if deadline > now { None } else { self.remove(place) }
+        if deadline <= now { self.remove(place) } else { None }
     }
 
     /// Takes all waiting requests.
@@ -105,10 +100,11 @@ impl Purgatory {
 
     /// The lowest offset that is waited for.
     pub(super) fn first_end(&self) -> Option<Offset> {
-        self.waiting.first_key_value().map(|(place, _)| place.0)
+        self.waiting.first_key_value().map(|((end, _), _)| *end)
     }
 
     fn remove(&mut self, place: SortKey) -> Option<Waiting> {
+        debug_assert!(self.waiting.contains_key(&place), "each deadline belongs to a waiting request");
         let request = self.waiting.remove(&place)?;
         self.deadlines.remove(&(request.deadline, place));
         self.bytes -= request.bytes;

@@ -234,7 +234,7 @@ impl Witness {
         if matches!(self.phase, Phase::Stopping | Phase::Stopped) || self.raft.violation().is_some() {
             self.reopening.cancel();
         }
-        self.reopening.settle(now.instant, self.pending.is_empty(), None, out);
+        self.reopening.begin_if_due(now.instant, self.pending.is_empty(), None, out);
         let next = if self.phase == Phase::Running { self.raft.deadline() } else { self.reopening.deadline() };
         if next < self.timer {
             self.timer = next;

@@ -36,7 +36,7 @@ pub(super) const TIER: &[(Tier, Catcher)] = &[
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
-    (Replica::RepeatSkippedOffsets, Test("core/replica/src/requests/conditional.rs")),
+    (Replica::RepeatSkippedOffsets, Test("core/replica/src/tasks/keys/lost_offsets.rs")),
     (Replica::KeepRestoredLease, Simulator),
 ];
 

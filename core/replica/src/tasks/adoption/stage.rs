@@ -7,43 +7,39 @@ use millrace_raft::Raft;
 use millrace_types::{LeaderEpoch, Offset};
 
 /// The appends that a leader may make.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
     /// None. The replica does not lead, or a majority has yet to hold its configuration or its cut.
+    #[default]
     Waiting,
     /// The source's batches.
     Copying,
     /// The markers that abort the transactions which are open at this cut, and are not carried.
     Closing(Offset),
-    /// The writes of clients. A topic that is not adopted has no other stage.
+    /// The writes of clients.
     Writing,
 }
 
 /// The state of one epoch.
-#[derive(Debug)]
-pub(crate) struct Adoption {
+#[derive(Debug, Default)]
+pub(super) struct Progress {
     /// The epoch, if this replica leads it.
     led: Option<LeaderEpoch>,
     stage: Stage,
     source_start: Offset,
-    /// The highest log start offset that [`Adoption::next_start`] has returned.
+    /// The highest log start offset that [`Progress::next_start`] has returned.
     written_start: Offset,
 }
 
-impl Adoption {
-    pub(crate) fn new(origin: Origin) -> Self {
-        let stage = if origin == Origin::Own { Stage::Writing } else { Stage::Waiting };
-        Self { led: None, stage, source_start: 0, written_start: 0 }
-    }
-
-    pub(crate) const fn stage(&self) -> Stage {
+impl Progress {
+    pub(super) const fn stage(&self) -> Stage {
         self.stage
     }
 
     /// Follows the metadata and the consensus. A change of members keeps the cut, so it interrupts no stage.
-    pub(crate) fn follow(&mut self, origin: Origin, led: Option<LeaderEpoch>, raft: &Raft) {
+    pub(super) fn follow(&mut self, origin: Origin, led: Option<LeaderEpoch>, raft: &Raft) {
         if led.is_none() || led != self.led {
-            *self = Self { led, ..Self::new(origin) };
+            *self = Self { led, ..Self::default() };
         }
         self.stage = match (self.stage, known_cut(origin, raft)) {
             (Stage::Copying, _) if origin == Origin::Promoted => Stage::Waiting,
@@ -54,17 +50,17 @@ impl Adoption {
     }
 
     /// Ends [`Stage::Closing`].
-    pub(crate) const fn closed(&mut self) {
+    pub(super) const fn closed(&mut self) {
         self.stage = Stage::Writing;
     }
 
     /// Notes that the source has deleted our records below `start`.
-    pub(crate) fn note_start(&mut self, start: Offset) {
+    pub(super) fn note_start(&mut self, start: Offset) {
         self.source_start = self.source_start.max(start);
     }
 
     /// Returns the log start offset to write, once each time it can rise.
-    pub(crate) fn next_start(&mut self, log_start: Offset, raft: &Raft) -> Option<Offset> {
+    pub(super) fn next_start(&mut self, log_start: Offset, raft: &Raft) -> Option<Offset> {
         let start = self.source_start.min(raft.latest()?);
         (start > log_start.max(self.written_start)).then(|| {
             self.written_start = start;

@@ -44,7 +44,9 @@ pub(super) fn check(batch: &KeyedBatch, end: Offset, index: &Index, max_bytes: u
             expect(Condition::Fence, Some(fence.token), version(fence.key).token.unwrap_or(ABSENT))?;
         }
         expect(Condition::Offset, record.conditions.offset, record.offset)?;
-        if let Some(key) = record.key.filter(|_| max_bytes > 0) {
+        if max_bytes > 0
+            && let Some(key) = record.key
+        {
             let before = version(key);
             let after = index.version_after(key, &record);
             expect(Condition::KeyOffset, record.conditions.key_offset, before.offset)?;

@@ -33,21 +33,21 @@ const MIN_LOAD_ROOM: u64 = 16 << 20;
 
 /// The facts about a replica that its keys follow.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Source<'a> {
-    pub(crate) log: &'a Log,
-    pub(crate) config: ConditionalConfig,
+pub(super) struct Source<'a> {
+    pub(super) log: &'a Log,
+    pub(super) config: ConditionalConfig,
     /// The log end offset once a truncation that has begun is done.
-    pub(crate) end: Offset,
+    pub(super) end: Offset,
     /// The purged offset, and the count of removals.
-    pub(crate) removed: (Offset, u64),
+    pub(super) removed: (Offset, u64),
     /// The end of the records that may be loaded now.
-    pub(crate) stable: Offset,
+    pub(super) stable: Offset,
     /// The epoch, if the replica is its leader. A mirror's leases begin at its promotion, so it has none until then.
-    pub(crate) led: Option<LeaderEpoch>,
+    pub(super) led: Option<LeaderEpoch>,
     /// Whether the topic takes writes, as a mirror does not.
-    pub(crate) is_writable: bool,
+    pub(super) is_writable: bool,
     /// The offset at which the log was last restored from another cluster, or 0.
-    pub(crate) restored_at: Offset,
+    pub(super) restored_at: Offset,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ enum Loading {
 /// The keys of a replica. Invariant: without `problem`, `index` shows exactly the records in `start..next` for the keys
 /// of `range`.
 #[derive(Debug)]
-pub(crate) struct Keys {
+pub(super) struct Keys {
     config: ConditionalConfig,
     index: Index,
     start: Offset,
@@ -88,7 +88,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    pub(crate) fn new(config: ConditionalConfig) -> Self {
+    pub(super) fn new(config: ConditionalConfig) -> Self {
         Self {
             config,
             index: Index::new(config.keeps_values),
@@ -107,7 +107,7 @@ impl Keys {
     }
 
     /// Follows the changes of the log other than appends. Returns a job if an index is to be freed.
-    pub(crate) fn follow(&mut self, source: &Source<'_>, now: Instant) -> Option<StorageJob> {
+    pub(super) fn follow(&mut self, source: &Source<'_>, now: Instant) -> Option<StorageJob> {
         let config = source.config;
         let start = source.log.log_start();
         let needs_other_index = config != self.config
@@ -151,7 +151,9 @@ impl Keys {
             self.next = start;
             return freeing;
         }
-        if let Some(rest) = std::mem::take(&mut self.range).rest(self.next).filter(|_| self.start < self.next) {
+        if let Some(rest) = std::mem::take(&mut self.range).rest(self.next)
+            && self.start < self.next
+        {
             self.range = rest;
             self.next = self.start;
             self.drop_load();
@@ -177,7 +179,7 @@ impl Keys {
         self.config.max_bytes > 0 && !self.is_overfull()
     }
 
-    pub(crate) const fn is_overfull(&self) -> bool {
+    pub(super) const fn is_overfull(&self) -> bool {
         matches!(self.problem, Some(Refusal::TooManyKeys(_)))
     }
 
@@ -214,7 +216,7 @@ impl Keys {
     }
 
     /// Returns the next load, if one is due.
-    pub(crate) fn load(&mut self, source: &Source<'_>, now: Instant) -> Option<Load> {
+    pub(super) fn load(&mut self, source: &Source<'_>, now: Instant) -> Option<Load> {
         if let Loading::Paused { until, has_failed } = self.loading
             && (until <= now || (self.led.is_some() && !has_failed))
         {
@@ -226,7 +228,7 @@ impl Keys {
         })
     }
 
-    pub(crate) fn loaded(&mut self, loaded: &Loaded, now: Instant) {
+    pub(super) fn loaded(&mut self, loaded: &Loaded, now: Instant) {
         let Loading::Running(_) = std::mem::replace(&mut self.loading, Loading::Idle) else { return };
         for (offsets, batch) in &loaded.batches {
             self.apply(batch, offsets, now);
@@ -241,11 +243,11 @@ impl Keys {
         self.next = self.next.max(loaded.rest.start.min(self.range.end.unwrap_or(Offset::MAX)));
     }
 
-    /// Adds a batch that the leader has appended at `base_offset..end`.
-    pub(crate) fn appended(&mut self, batch: &KeyedBatch, base_offset: Offset, end: Offset, now: Instant) {
-        if self.is_kept() && self.range.is_whole() && self.next == base_offset {
-            self.apply(batch, &(base_offset..end), now);
-            self.next = end;
+    /// Adds a batch that the leader has appended at `offsets`.
+    pub(super) fn appended(&mut self, batch: &KeyedBatch, offsets: &Range<Offset>, now: Instant) {
+        if self.is_kept() && self.range.is_whole() && self.next == offsets.start {
+            self.apply(batch, offsets, now);
+            self.next = offsets.end;
         }
     }
 
@@ -263,13 +265,13 @@ impl Keys {
     }
 
     /// The time of the next load.
-    pub(crate) const fn deadline(&self) -> Instant {
+    pub(super) const fn deadline(&self) -> Instant {
         if let Loading::Paused { until, .. } = self.loading { until } else { Instant::NEVER }
     }
 
     /// Whether requests must wait until the index has reached `end`.
     #[mutation(CheckBeforeLoaded => false)]
-    pub(crate) fn is_behind(&self, end: Offset) -> bool {
+    pub(super) fn is_behind(&self, end: Offset) -> bool {
         match self.problem {
             None => self.config.max_bytes > 0 && (self.next < end || !self.range.is_whole()),
             Some(_) => self.is_overfull() && self.led.is_some() && self.overfull_at.0 < end,
@@ -277,16 +279,16 @@ impl Keys {
     }
 
     /// Checks `batch` for an append at the offset `end`. The broker has memory for an index of `room` bytes.
-    pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset, room: u64) -> Result<(), Refusal> {
+    pub(super) fn check(&self, batch: &KeyedBatch, end: Offset, room: u64) -> Result<(), Refusal> {
         self.problem.map_or_else(|| check(batch, end, &self.index, self.config.max_bytes, room), Err)
     }
 
     /// The memory that the index takes now.
-    pub(crate) const fn memory(&self) -> u64 {
+    pub(super) const fn memory(&self) -> u64 {
         self.index.bytes()
     }
 
-    pub(crate) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {
+    pub(super) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {
         match self.problem {
             Some(problem) => Err(problem),
             None if self.config.max_bytes == 0 => Err(Refusal::NoKeys),
@@ -298,53 +300,55 @@ impl Keys {
         }
     }
 
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
+    pub(super) fn has(&self, key: &[u8]) -> bool {
         self.index.version(key).offset != ABSENT
     }
 
     /// Whether the keys are those of a store, and can be read and watched.
-    pub(crate) fn is_readable(&self) -> bool {
+    pub(super) fn is_readable(&self) -> bool {
         self.config.keeps_values && self.config.max_bytes > 0 && self.problem.is_none()
     }
 
-    pub(crate) const fn is_unreadable(&self) -> bool {
+    pub(super) const fn is_unreadable(&self) -> bool {
         matches!(self.problem, Some(Refusal::Unreadable(_)))
     }
 
     /// The first key from `from` on whose last record is below `start`.
-    pub(crate) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
+    pub(super) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
         self.index.first_below(from, start)
     }
 
     /// A key that is absent, but has no tombstone yet.
     #[mutation(KeepRemovalsSecret => None)]
-    pub(crate) fn first_unannounced(&self) -> Option<&[u8]> {
-        self.unannounced.first().filter(|_| self.is_readable()).map(|key| &**key)
+    pub(super) fn first_unannounced(&self) -> Option<&[u8]> {
+        if self.is_readable() { self.unannounced.first().map(|key| &**key) } else { None }
     }
 
     /// The lowest offset among the last records of held locks, if the index has reached `end`. Behind a corrupt batch,
     /// or in a store whose index was dropped for its size, any lock may be held.
     #[mutation(RemoveHeldLocks => None)]
-    pub(crate) fn first_held(&self, end: Offset, now: Instant) -> Option<Offset> {
+    pub(super) fn first_held(&self, end: Offset, now: Instant) -> Option<Offset> {
         if self.is_unreadable() || (self.is_overfull() && self.config.keeps_values) {
             return Some(self.start);
         }
-        let held = self.index.leases.held(now).map(|key| self.index.version(key).offset);
-        held.min().filter(|_| self.problem.is_none() && !self.is_behind(end))
+        if self.problem.is_some() || self.is_behind(end) {
+            return None;
+        }
+        self.index.leases.held(now).map(|key| self.index.version(key).offset).min()
     }
 
     /// Whether a key may have been deleted since the last call.
-    pub(crate) fn take_deleted(&mut self) -> bool {
+    pub(super) fn take_deleted(&mut self) -> bool {
         std::mem::take(&mut self.has_deleted)
     }
 
     /// The key whose lease ends first, and the time. Only an index that has reached `end` knows all renewals.
-    pub(crate) fn first_lease(&self, end: Offset) -> Option<(Instant, &[u8])> {
-        self.index.leases.first().filter(|_| self.next == end && self.range.is_whole())
+    pub(super) fn first_lease(&self, end: Offset) -> Option<(Instant, &[u8])> {
+        if self.next == end && self.range.is_whole() { self.index.leases.first() } else { None }
     }
 
     /// The size of the index. One that was dropped for its size counts as full, so that an alert goes on.
-    pub(crate) const fn bytes(&self) -> u64 {
+    pub(super) const fn bytes(&self) -> u64 {
         if let Some(Refusal::TooManyKeys(limit)) = self.problem { limit } else { self.index.bytes() }
     }
 }

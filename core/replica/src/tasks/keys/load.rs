@@ -20,14 +20,14 @@ const MAX_READS: usize = 4;
 
 /// A read of stable records.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub(super) struct Load {
     pub(super) view: LogView,
     pub(super) offsets: Range<Offset>,
 }
 
 /// The records that a storage thread has read for the key index.
 #[derive(Debug)]
-pub struct Loaded {
+pub(super) struct Loaded {
     /// The batches, each with its offsets.
     pub(super) batches: Vec<(Range<Offset>, KeyedBatch)>,
     /// The offsets that are still to be read.
@@ -37,7 +37,7 @@ pub struct Loaded {
 }
 
 impl Load {
-    pub(crate) fn run(self) -> Loaded {
+    pub(super) fn run(self) -> Loaded {
         let mut loaded = Loaded { batches: Vec::new(), rest: self.offsets.clone(), is_unreadable: false };
         for _ in 0..MAX_READS {
             match self.view.read_committed(self.offsets.start, self.offsets.end, STEP_BYTES, true) {

@@ -7,6 +7,7 @@
 pub mod redriven;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,9 +18,11 @@ use millrace_types::shell::fill;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
 use crate::call::{Caller, ReplyTo};
-use crate::event::{QueueQuestion, ReplicaEffect, UnfinishedJobs};
+use crate::event::{QueueQuestion, ReplicaEffect, ReplicaEvent, UnfinishedJobs};
 use crate::log::Entry;
+use crate::requests::Next;
 use crate::state::State;
+use crate::task::{Context, Notice, Task};
 
 /// The time between two measurements of a growing log. Producers can pass the bound by their writes in this time.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -28,9 +31,16 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// A later answer counts as none.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The state of a leader whose topic has queues.
+/// The task of a topic that has or had queues.
 #[derive(Debug, Default)]
-pub(crate) struct Queues {
+pub(super) struct Queues {
+    /// Present while this replica leads, and the topic has queues.
+    backlogs: Option<Backlogs>,
+}
+
+/// The measurements of one leader.
+#[derive(Debug, Default)]
+struct Backlogs {
     epoch: LeaderEpoch,
     /// The end of the expired records about which no round has asked yet.
     expired: Option<Offset>,
@@ -49,42 +59,86 @@ struct Round {
     answers: BTreeMap<Arc<str>, Option<UnfinishedJobs>>,
 }
 
-impl Queues {
-    /// Takes the end of the records that have `expired` in this step. Returns the offset below which records may go.
-    pub(crate) fn spare(
-        slot: &mut Option<Box<Self>>,
-        now: Instant,
-        expired: Option<Offset>,
-        state: &State,
-        out: &mut Vec<ReplicaEffect>,
-    ) -> Option<Offset> {
+impl Task for Queues {
+    fn deadline(&self, state: &State) -> Instant {
+        self.backlogs.as_ref().map_or(Instant::NEVER, |backlogs| backlogs.deadline(state))
+    }
+
+    fn complete(&mut self, event: ReplicaEvent, _cx: &mut Context<'_>) -> ControlFlow<Next, ReplicaEvent> {
+        let ReplicaEvent::QueueAnswered(question, jobs) = event else { return ControlFlow::Continue(event) };
+        if let Some(backlogs) = &mut self.backlogs {
+            backlogs.answered(&question, jobs);
+        }
+        ControlFlow::Break(Next::Nothing)
+    }
+
+    fn notice(&mut self, notice: Notice, state: &mut State, _out: &mut Vec<ReplicaEffect>) {
+        match (notice, &mut self.backlogs) {
+            (Notice::Configured, Some(backlogs)) => backlogs.begin_again(),
+            (Notice::Reopened, _) => state.view.set_queue_refusal(None),
+            _ => {}
+        }
+    }
+
+    /// Refuses a new batch while a queue is full. Markers and the dead letters of coordinators pass, since jobs wait for
+    /// them. So does a retry, whose producer would take a stored job for a refused one.
+    fn before_append(&mut self, from: ReplyTo, entry: &Entry, state: &State) -> Result<(), AppendError> {
+        let log = state.log.stored();
+        if log.config().queues.is_some()
+            && let Entry::Batches { batches, .. } = entry
+            && let Some(text) = state.view.queue_refusal()
+            && !matches!(from.caller, Caller::GroupCoordinator(_) | Caller::Calls)
+            && !log.is_repeated(batches)
+        {
+            return Err(AppendError::QueueFull(text.as_str().into()));
+        }
+        Ok(())
+    }
+
+    /// Expired records go only when a later round has shown that all queues have finished them.
+    fn revise_expired(&mut self, expired: Option<Offset>, cx: &mut Context<'_>) -> Option<Offset> {
+        let state = &*cx.state;
         let config = state.log.stored().config().queues.as_deref();
-        if slot.take_if(|queues| config.is_none() || state.view.leader_epoch() != Some(queues.epoch)).is_some() {
+        let led = state.view.leader_epoch();
+        if self.backlogs.take_if(|backlogs| config.is_none() || led != Some(backlogs.epoch)).is_some() {
             state.view.set_queue_refusal(None);
         }
         let Some(config) = config else { return expired };
-        let epoch = state.view.leader_epoch()?;
-        let queues = slot.get_or_insert_with(|| Box::new(Self { epoch, ..Self::default() }));
-        queues.expired = queues.expired.max(expired);
-        let is_due = queues.deadline(state) <= now;
+        let epoch = led?;
+        let backlogs = self.backlogs.get_or_insert_with(|| Backlogs { epoch, ..Backlogs::default() });
+        backlogs.expired = backlogs.expired.max(expired);
+        backlogs.advance(cx.now.instant, config, state, cx.out)
+    }
+}
+
+impl Backlogs {
+    /// Ends or begins a round, if that is due. Returns the end of the expired and finished records.
+    fn advance(
+        &mut self,
+        now: Instant,
+        config: &QueueConfig,
+        state: &State,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Offset> {
+        let is_due = self.deadline(state) <= now;
         let is_complete = |round: &Round| config.names.iter().all(|name| round.answers.contains_key(name));
-        if let Some(round) = queues.round.take_if(|round| is_due || is_complete(round)) {
-            return queues.conclude(now, &round, config, state);
+        if let Some(round) = self.round.take_if(|round| is_due || is_complete(round)) {
+            return self.conclude(now, &round, config, state);
         }
         if is_due {
-            queues.ask(now, config, state, out);
+            self.ask(now, config, state, out);
         }
         None
     }
 
     /// Forgets all that was found under the previous settings.
-    pub(crate) fn begin_again(&mut self) {
+    fn begin_again(&mut self) {
         self.expired = None;
         self.measured = None;
         self.round = None;
     }
 
-    pub(crate) fn answered(&mut self, question: &QueueQuestion, jobs: Option<UnfinishedJobs>) {
+    fn answered(&mut self, question: &QueueQuestion, jobs: Option<UnfinishedJobs>) {
         if let Some(round) = &mut self.round
             && (question.epoch, question.asked) == (self.epoch, round.asked)
         {
@@ -92,7 +146,7 @@ impl Queues {
         }
     }
 
-    pub(crate) fn deadline(&self, state: &State) -> Instant {
+    fn deadline(&self, state: &State) -> Instant {
         match &self.round {
             Some(round) => round.asked.after(TIMEOUT),
             None if self.expired.is_some() || self.measured != Some(state.log.stored().log_end()) => self.next_round,
@@ -180,19 +234,4 @@ fn bytes_from(offset: Offset, state: &State) -> u64 {
 fn fraction(bytes: u64, part: i64, whole: i64) -> u64 {
     let whole = whole.max(1);
     u64::try_from(i128::from(bytes) * i128::from(part.clamp(0, whole)) / i128::from(whole)).unwrap_or(bytes)
-}
-
-/// Refuses a new batch while a queue is full. Markers and the dead letters of coordinators pass, since jobs wait for
-/// them. So does a retry, whose producer would take a stored job for a refused one.
-pub(crate) fn admit(from: ReplyTo, entry: &Entry, state: &State) -> Result<(), AppendError> {
-    let log = state.log.stored();
-    if log.config().queues.is_some()
-        && let Entry::Batches(batches, ..) = entry
-        && let Some(text) = state.view.queue_refusal()
-        && !matches!(from.caller, Caller::GroupCoordinator(_) | Caller::Calls)
-        && !log.is_repeated(batches)
-    {
-        return Err(AppendError::QueueFull(text.as_str().into()));
-    }
-    Ok(())
 }

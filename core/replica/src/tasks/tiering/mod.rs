@@ -1,31 +1,35 @@
 //! A replica's part in tiered storage: the leader hosts the uploader, and every replica keeps its tiered offset and
 //! deletes the local segments below it (rules B3, B6, B9, B15).
 
-use std::ops::Range;
-use std::sync::Arc;
+mod anchor;
+mod eviction;
+
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use millrace_raft::{Raft, Tiers};
+use millrace_raft::{Event, Raft, Tiers};
 use millrace_storage::wal::TierState;
-use millrace_storage::{Log, LogError};
-use millrace_tier::point::{ManifestRequest, OPEN_TRANSACTION, PointAnswer, UPLOADING};
 use millrace_tier::{
-    EpochMark, Lane, Manifest, Outcome, RepairAnswer, RepairContext, RepairReader, StoreHealth, TierStatus,
+    EpochMark, Lane, Manifest, Outcome, Packed, RepairAnswer, RepairContext, RepairReader, Ticket, TierStatus,
     TieringProblem, UploadContext, UploadEffect, Uploader,
 };
 use millrace_types::{Instant, LeaderEpoch, Now, Offset, TierSettings, Tiered, restore_epoch};
 
-use crate::event::{ReplicaEffect, StoreTicket};
+use self::anchor::anchor;
+use self::eviction::{Eviction, Secured, Step};
+use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
+use crate::event::{ReplicaEffect, ReplicaEvent, StoreTicket};
 use crate::job::DiskJob;
+use crate::requests::{Next, answer};
 use crate::state::State;
+use crate::task::{Context, Notice, RemoteCopy, Task, Turn, Verdict};
 
 /// The pause before a replica looks again at a store that is not verified, or at corruption that the store can mend.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The state of a replica whose topic has or had a folder in the store.
+/// The task of a topic that has or had a folder in the store.
 #[derive(Debug)]
-pub(crate) struct Tiering {
-    store: Arc<StoreHealth>,
+pub(super) struct Tiering {
     uploader: Option<Box<Uploader>>,
     repair: Option<Box<RepairReader>>,
     /// The base offset of the active segment, and since when that has had records.
@@ -42,78 +46,71 @@ pub(crate) struct Tiering {
     deadline: Instant,
 }
 
-/// The steps by which the local start rises.
-#[derive(Debug, Clone, Copy)]
-enum Eviction {
-    /// Local retention was checked at this time, with this end of the segments that could go.
-    Checked(Instant, Offset),
-    /// A job secures the producer snapshot at the next local start. A truncation makes its result invalid.
-    Securing {
-        is_valid: bool,
-    },
-    Secured(Offset),
+/// The result of one of this task's disk jobs.
+#[derive(Debug)]
+enum JobDone {
+    /// Segments were read for their upload.
+    Packed(Ticket, Packed),
+    Secured(Secured),
 }
 
-const UNCHECKED: Eviction = Eviction::Checked(Instant::ZERO, -1);
-
-impl Tiering {
-    pub(crate) const fn new(store: Arc<StoreHealth>) -> Self {
-        let deadline = Instant::NEVER;
-        Self {
-            store,
-            uploader: None,
-            repair: None,
-            filling: None,
-            eviction: UNCHECKED,
-            given_up: 0,
-            expired: None,
-            shown: None,
-            has_passed_claim: false,
-            deadline,
+impl Task for Tiering {
+    fn poll(&mut self, turn: Turn, cx: &mut Context<'_>) -> Next {
+        match turn {
+            Turn::Elect => self.pass_forgotten_claim(cx.state),
+            Turn::Upkeep => self.keep_up(cx),
+            Turn::Follow | Turn::Answer => Next::Nothing,
         }
     }
 
-    /// Whether `log` has or had a folder.
-    pub(crate) fn concerns(log: &Log) -> bool {
-        log.config().tier.is_some() || log.local_start() > log.log_start()
-    }
-
-    pub(crate) const fn deadline(&self) -> Instant {
+    fn deadline(&self, _state: &State) -> Instant {
         self.deadline
     }
 
-    /// The uploader, for a result that has arrived.
-    pub(crate) fn uploader(&mut self) -> Option<&mut Uploader> {
-        self.shown = None;
-        self.uploader.as_deref_mut()
+    fn complete(&mut self, event: ReplicaEvent, cx: &mut Context<'_>) -> ControlFlow<Next, ReplicaEvent> {
+        if let ReplicaEvent::Stored(ticket, outcome) = event {
+            self.store_answered(ticket, outcome);
+            return ControlFlow::Break(Next::Nothing);
+        }
+        event.into_task_output().map_break(|done| self.job_done(done, cx))
     }
 
-    /// Returns the epoch of a claim that the restored cluster has forgotten (rule B29).
-    pub(crate) fn take_forgotten_claim(&mut self) -> Option<LeaderEpoch> {
-        let epoch = self.forgotten_claim()?;
-        self.has_passed_claim = true;
-        Some(epoch)
-    }
-
-    fn forgotten_claim(&self) -> Option<LeaderEpoch> {
-        let may_pass = !self.has_passed_claim && self.store.may_pass_claims();
-        let uploader = self.uploader.as_ref().filter(|uploader| may_pass && uploader.confirmed().is_none())?;
-        if let Some(TieringProblem::Fenced(epoch)) = uploader.problem() { Some(epoch) } else { None }
-    }
-
-    /// Takes the outcome of a call of the store.
-    pub(crate) fn answered(&mut self, ticket: StoreTicket, outcome: Outcome) {
-        if let StoreTicket::Upload(ticket) = ticket {
-            if let Some(uploader) = self.uploader() {
-                uploader.answered(ticket, outcome);
-            }
-        } else if let Some(reader) = &mut self.repair {
-            reader.answered(outcome);
+    fn notice(&mut self, notice: Notice, state: &mut State, _out: &mut Vec<ReplicaEffect>) {
+        if notice == Notice::Reopened {
+            state.view.set_tier_status(None);
         }
     }
 
-    /// Asks the store for the first batches of `offsets`, which are corrupt on the disk (rule B9).
-    pub(crate) fn read_for_repair(
+    fn call(&mut self, from: ReplyTo, op: PartitionOp, cx: &mut Context<'_>) -> Verdict {
+        match op {
+            PartitionOp::Anchor(want) if cx.state.leads() => {
+                let outcome = anchor(want, self.uploader.as_deref_mut(), cx.state);
+                answer(cx.out, from, PartitionAnswer::Point(Box::new(outcome)));
+                Verdict::Taken(Next::Nothing)
+            }
+            op => Verdict::Passed(op),
+        }
+    }
+
+    /// The local segments must be the whole log, and a store that was never reached must not cost records.
+    fn allows_retention(&self, state: &State) -> bool {
+        let log = state.log.stored();
+        let is_confirmed = self.uploader.as_ref().is_some_and(|uploader| uploader.confirmed().is_some());
+        let needs_store = log.config().tier.as_ref().is_some_and(|tier| tier.copies && !tier.keeps_all_local);
+        log.local_start() == log.log_start() && (is_confirmed || !needs_store)
+    }
+
+    fn revise_expired(&mut self, expired: Option<Offset>, _cx: &mut Context<'_>) -> Option<Offset> {
+        expired.max(self.expired.take())
+    }
+
+    fn remote_copy(&mut self) -> Option<&mut dyn RemoteCopy> {
+        Some(self)
+    }
+}
+
+impl RemoteCopy for Tiering {
+    fn read_for_repair(
         &mut self,
         now: Instant,
         offsets: Range<Offset>,
@@ -123,79 +120,91 @@ impl Tiering {
         let epochs = epoch_marks(&state.raft);
         let recovered = restore_epoch(state.raft.newest_generation());
         let log = state.log.stored();
-        let is_verified = self.store.is_verified();
+        let is_verified = state.store.is_verified();
         let context = RepairContext { now, log, epochs: &epochs, recovered, is_verified };
         let (answer, call) = self.repair.get_or_insert_default().read(offsets, &context);
         out.extend(call.map(|request| ReplicaEffect::Store { ticket: StoreTicket::Repair, lane: Lane::Read, request }));
         answer
     }
+}
 
-    /// Takes the request of a restore point to the uploader (rule B20).
-    pub(crate) fn anchor(&mut self, mut want: Box<ManifestRequest>, state: &mut State) -> PointAnswer {
-        let log = state.log.stored();
-        let extent = &mut want.extent;
-        let last = state.view.log.epoch_at(extent.end - 1);
-        if log.log_end() < extent.end || last.zip(extent.last_epoch).is_some_and(|(own, measured)| own != measured) {
-            return PointAnswer::Overtaken;
+impl Tiering {
+    pub(super) const fn new() -> Self {
+        Self {
+            uploader: None,
+            repair: None,
+            filling: None,
+            eviction: Eviction::UNCHECKED,
+            given_up: 0,
+            expired: None,
+            shown: None,
+            has_passed_claim: false,
+            deadline: Instant::NEVER,
         }
-        // A deletion that the measured leader had begun may have been lost in an election.
-        extent.start = extent.start.min(log.log_start());
-        let end = extent.end;
-        let copies = log.config().tier.as_ref().is_some_and(|tier| tier.copies);
-        let is_open = state.view.log.last_stable_offset() < end;
-        let is_unflushed = log.final_end() < end;
-        let uploader = self.uploader.as_mut().filter(|uploader| uploader.term().1 == state.raft.epoch());
-        if !copies && uploader.as_ref().and_then(|one| one.confirmed()).is_some_and(|manifest| manifest.end() < end) {
-            return PointAnswer::Overtaken;
+    }
+
+    /// The uploader, for a result that has arrived.
+    fn uploader(&mut self) -> Option<&mut Uploader> {
+        self.shown = None;
+        self.uploader.as_deref_mut()
+    }
+
+    /// Tells the consensus the epoch of a claim that the restored cluster has forgotten (rule B29).
+    fn pass_forgotten_claim(&mut self, state: &State) -> Next {
+        let Some(epoch) = self.forgotten_claim(state) else { return Next::Nothing };
+        self.has_passed_claim = true;
+        Next::tell(Event::EpochUsed(epoch))
+    }
+
+    fn forgotten_claim(&self, state: &State) -> Option<LeaderEpoch> {
+        let uploader = self.uploader.as_ref()?;
+        if self.has_passed_claim || !state.store.may_pass_claims() || uploader.confirmed().is_some() {
+            return None;
         }
-        if is_unflushed && !is_open {
-            state.log.want_flush();
-        }
-        uploader.and_then(|uploader| uploader.anchor(want)).unwrap_or_else(|| {
-            let problem = state.view.tier_status().and_then(|status| status.problem.clone());
-            // Deletions that fail delay no point.
-            let problem = problem.filter(|problem| !matches!(problem, TieringProblem::Sweep(_)));
-            let usual = if is_open { OPEN_TRANSACTION } else { UPLOADING };
-            PointAnswer::Waiting(problem.map_or_else(|| usual.to_owned(), |problem| problem.to_string()))
-        })
+        if let Some(TieringProblem::Fenced(epoch)) = uploader.problem() { Some(epoch) } else { None }
     }
 
-    /// Whether retention may judge by the local segments. They must be the whole log, and a store that was never
-    /// reached must not cost records.
-    pub(crate) fn retains_locally(&self, log: &Log) -> bool {
-        let is_confirmed = self.uploader.as_ref().is_some_and(|uploader| uploader.confirmed().is_some());
-        let needs_store = log.config().tier.as_ref().is_some_and(|tier| tier.copies && !tier.keeps_all_local);
-        log.local_start() == log.log_start() && (is_confirmed || !needs_store)
-    }
-
-    /// Takes the end of the expired objects of a topic with queues.
-    pub(crate) const fn take_expired(&mut self) -> Option<Offset> {
-        self.expired.take()
-    }
-
-    /// Forgets the plans that a truncation makes wrong.
-    pub(crate) const fn interrupt(&mut self) {
-        self.eviction = if matches!(self.eviction, Eviction::Securing { .. }) {
-            Eviction::Securing { is_valid: false }
-        } else {
-            UNCHECKED
-        };
-        self.given_up = 0;
-    }
-
-    pub(crate) fn secured(&mut self, now: Now, result: Result<Offset, LogError>, state: &State) {
-        self.eviction = match (self.eviction, result) {
-            (Eviction::Securing { is_valid: true }, Ok(start)) => Eviction::Secured(start),
-            (Eviction::Securing { is_valid: true }, Err(error)) => {
-                tracing::warn!(partition = %state.partition(), %error, "uploaded segments stay on the disk: their producers cannot be saved");
-                Eviction::Checked(now.instant, evictable_end(state))
+    fn store_answered(&mut self, ticket: StoreTicket, outcome: Outcome) {
+        if let StoreTicket::Upload(ticket) = ticket {
+            if let Some(uploader) = self.uploader() {
+                uploader.answered(ticket, outcome);
             }
-            _ => UNCHECKED,
-        };
+        } else if let Some(reader) = &mut self.repair {
+            reader.answered(outcome);
+        }
+    }
+
+    fn job_done(&mut self, done: JobDone, cx: &Context<'_>) -> Next {
+        match done {
+            JobDone::Packed(ticket, packed) => {
+                let next = packed.corrupt_at().map_or(Next::Nothing, Next::Suspect);
+                if let Some(uploader) = self.uploader() {
+                    uploader.packed(ticket, packed);
+                }
+                next
+            }
+            JobDone::Secured(result) => {
+                self.eviction.secured(cx.now, result, cx.state);
+                Next::Nothing
+            }
+        }
+    }
+
+    /// Uploads segments, deletes uploaded ones, and tells the consensus which records are where.
+    fn keep_up(&mut self, cx: &mut Context<'_>) -> Next {
+        if cx.state.log.is_truncating() {
+            // A truncation makes these plans wrong.
+            self.eviction.interrupt();
+            self.given_up = 0;
+        } else if cx.state.is_at_work() && cx.state.log.is_intact() {
+            self.advance(cx.now, cx.state, cx.is_corrupt, cx.out);
+        }
+        let tiers = self.tiers(cx.state);
+        if tiers == *cx.state.raft.tiers() { Next::Nothing } else { Next::tell(Event::Tiers(tiers)) }
     }
 
     /// Does all that is due. The log is writable and not being truncated.
-    pub(crate) fn settle(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
+    fn advance(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
         let log = state.log.stored();
         let known = state.log.tier_state();
         self.repair.take_if(|reader| !is_corrupt && !reader.is_calling());
@@ -218,26 +227,34 @@ impl Tiering {
             return state.view.set_tier_status(None);
         };
         self.seal_if_due(now, &settings, state, out);
-        if self.store.is_verified() {
+        if state.store.is_verified() {
             self.upload(now, &settings, state, out);
             self.note_tiered(&settings, state, out);
-            self.evict(now, &settings, state, is_corrupt, out);
+            let check_interval = state.log.check_interval().min(if is_corrupt { POLL } else { Duration::MAX });
+            match self.eviction.advance(now, &settings, check_interval, state, out) {
+                Step::WaitUntil(at) => self.deadline = self.deadline.min(at),
+                Step::Continue => self.deadline = now.instant,
+                Step::Secure(job) => {
+                    let job = DiskJob::of_task("secure producers", move || JobDone::Secured(job.secure()));
+                    out.push(ReplicaEffect::Job(job.in_background()));
+                }
+            }
         } else {
             self.deadline = self.deadline.min(now.instant.after(POLL));
         }
-        if self.forgotten_claim().is_some() {
+        if self.forgotten_claim(state).is_some() {
             self.deadline = now.instant;
         }
         self.publish(now, &settings, state);
     }
 
     /// The report for the consensus.
-    pub(crate) fn tiers(&self, state: &State) -> Tiers {
+    fn tiers(&self, state: &State) -> Tiers {
         let log = state.log.stored();
         let TierState { tiered, local_start } = state.log.tier_state();
         let settings = log.config().tier.as_ref().filter(|tier| tier.folder == tiered.folder);
         let may_skip =
-            state.is_elected() && self.store.is_verified() && settings.is_some_and(|tier| !tier.keeps_all_local);
+            state.is_elected() && state.store.is_verified() && settings.is_some_and(|tier| !tier.keeps_all_local);
         let tail = if may_skip { log.segment_start(tiered.offset).max(local_start) } else { local_start };
         let uploader = self.uploader.as_ref().filter(|uploader| uploader.term() == (tiered.folder, state.raft.epoch()));
         Tiers { folder: tiered.folder, local_start, tail, confirmed: uploader.and_then(|uploader| uploader.tiered()) }
@@ -260,7 +277,10 @@ impl Tiering {
         let raft = &state.raft;
         let log = state.log.stored();
         let has_work = state.leads() && raft.latest().is_some() && log.log_end() > 0;
-        let Some(deleted) = raft.deleted_everywhere().filter(|_| has_work) else { return };
+        if !has_work {
+            return;
+        }
+        let Some(deleted) = raft.deleted_everywhere() else { return };
         let new = || Box::new(Uploader::new(settings, log.partition().partition, raft.epoch()));
         let is_compacting = state.log.is_compacting();
         let check_interval = state.log.check_interval();
@@ -275,7 +295,7 @@ impl Tiering {
             recovered,
             is_compacting,
             check_interval,
-            store: &self.store,
+            store: &state.store,
         };
         let mut effects = Vec::new();
         self.deadline = self.deadline.min(self.uploader.get_or_insert_with(new).advance(&context, &mut effects));
@@ -284,7 +304,10 @@ impl Tiering {
                 UploadEffect::Call(ticket, lane, request) => {
                     out.push(ReplicaEffect::Store { ticket: StoreTicket::Upload(ticket), lane, request })
                 }
-                UploadEffect::Pack(ticket, pack) => out.push(ReplicaEffect::Job(DiskJob::pack(ticket, pack))),
+                UploadEffect::Pack(ticket, pack) => {
+                    let job = DiskJob::of_task("pack objects", move || JobDone::Packed(ticket, pack.run()));
+                    out.push(ReplicaEffect::Job(job.in_background()));
+                }
                 UploadEffect::Expired(end) => self.expired = Some(end),
                 UploadEffect::RaiseStart(start) => state.log.write_log_start(start, out),
             }
@@ -301,45 +324,6 @@ impl Tiering {
         }
     }
 
-    fn evict(
-        &mut self,
-        now: Now,
-        settings: &TierSettings,
-        state: &mut State,
-        is_corrupt: bool,
-        out: &mut Vec<ReplicaEffect>,
-    ) {
-        let log = state.log.stored();
-        let known = state.log.tier_state();
-        if settings.keeps_all_local || known.tiered.folder != settings.folder || known != log.tier_state() {
-            return;
-        }
-        match self.eviction {
-            Eviction::Securing { .. } => {}
-            Eviction::Secured(local_start) => {
-                self.eviction = UNCHECKED;
-                // The tiered offset or the settings may have changed while the job ran.
-                if local_start <= log.evictable(settings, now.wall) {
-                    state.log.write_tier_state(TierState { local_start, ..known }, out);
-                }
-                self.deadline = now.instant;
-            }
-            Eviction::Checked(mut at, upto) => {
-                let interval = state.log.check_interval().min(if is_corrupt { POLL } else { Duration::MAX });
-                if upto != evictable_end(state) || at.after(interval) <= now.instant {
-                    let start = log.evictable(settings, now.wall);
-                    if start > log.local_start() {
-                        self.eviction = Eviction::Securing { is_valid: true };
-                        return out.push(ReplicaEffect::Job(DiskJob::secure(log.snapshot_at(start))));
-                    }
-                    at = now.instant;
-                    self.eviction = Eviction::Checked(at, evictable_end(state));
-                }
-                self.deadline = self.deadline.min(at.after(interval));
-            }
-        }
-    }
-
     fn publish(&mut self, now: Now, settings: &TierSettings, state: &State) {
         if !state.leads() {
             return state.view.set_tier_status(None);
@@ -348,7 +332,7 @@ impl Tiering {
         let tiered = state.log.tier_state().tiered;
         let uploader = self.uploader.as_deref();
         let from = if settings.copies { tiered.offset_in(settings.folder) } else { Offset::MAX };
-        let doubt = self.store.doubt();
+        let doubt = state.store.doubt();
         if doubt.is_some() {
             // No event tells an idle leader that a hold has ended.
             self.deadline = self.deadline.min(now.instant.after(POLL));
@@ -384,10 +368,4 @@ fn learned(state: &State) -> Option<Tiered> {
     let held = state.raft.high_watermark();
     let offset = if learned.offset <= held { learned.offset } else { state.log.stored().segment_start(held) };
     Some(Tiered { offset, ..learned })
-}
-
-/// The offset below which segments can leave the disk. Local retention is checked whenever it changes.
-fn evictable_end(state: &State) -> Offset {
-    let log = state.log.stored();
-    log.tiered().offset.min(log.sealed_end()).min(log.flushed_offset()).min(state.high_watermark())
 }

@@ -6,9 +6,9 @@
 
 use millrace_types::{Instant, Offset, ProducerId};
 
-use super::early::{MAX_BYTES, MAX_CALLS, size};
+use super::follow::Keys;
 use crate::call::{PartitionOp, ReplyTo};
-use crate::tasks::keys::Keys;
+use crate::requests::EarlyCalls;
 
 #[derive(Debug)]
 pub(super) struct Contender {
@@ -27,8 +27,8 @@ pub(super) struct Contenders {
 
 impl Contenders {
     pub(super) fn has_capacity_for(&self, bytes: usize) -> bool {
-        let used: usize = self.waiting.iter().map(|one| size(&one.op)).sum();
-        self.waiting.len() < MAX_CALLS && used + bytes <= MAX_BYTES
+        let used: usize = self.waiting.iter().map(|one| one.op.size()).sum();
+        self.waiting.len() < EarlyCalls::MAX_CALLS && used + bytes <= EarlyCalls::MAX_BYTES
     }
 
     pub(super) fn push(&mut self, contender: Contender) {

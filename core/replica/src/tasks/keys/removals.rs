@@ -4,8 +4,8 @@
 
 use millrace_types::{LeaderEpoch, Offset};
 
+use super::follow::Keys;
 use crate::state::State;
-use crate::tasks::keys::Keys;
 
 /// The progress of one leader.
 #[derive(Debug, Default)]
