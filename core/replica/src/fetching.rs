@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_raft::{Envelope, Event, FetchBody, FetchResponse, Message, Span};
+use millrace_raft::{Envelope, FetchBody, FetchResponse, Message, Span};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
@@ -16,15 +16,15 @@ use crate::state::State;
 
 /// Up to so many bytes, a response is appended with one write, and the next fetch waits for its flush. After more, the
 /// follower fetches at once, which opens the window of its stream or asks for the next records.
-const SMALL_RESPONSE_BYTES: usize = 32 << 10;
+const SMALL_RESPONSE_BYTES: u64 = 32 << 10;
 
 /// The follower's fetch state: the response being processed, and when to fetch again.
 #[derive(Debug)]
 pub(crate) struct FetchState {
-    /// The records of the response.
+    /// The records of the response, while the consensus looks at it.
     records: Option<Bytes>,
     /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
-    refetch_after_write: bool,
+    awaits_writes: bool,
     /// A response outside a stream that waits for these writes, and its records.
     held: Option<Box<(Envelope, Bytes)>>,
     /// When the follower retries its fetch after a failed append.
@@ -33,13 +33,13 @@ pub(crate) struct FetchState {
 
 impl Default for FetchState {
     fn default() -> Self {
-        Self { records: None, refetch_after_write: false, held: None, refetch_at: Instant::NEVER }
+        Self { records: None, awaits_writes: false, held: None, refetch_at: Instant::NEVER }
     }
 }
 
 impl FetchState {
     /// Keeps the records of a fetch response, and writes their offset ranges and epochs into the response for Raft.
-    /// Returns false if the response must be dropped.
+    /// Returns false if the consensus must not get the response now.
     ///
     /// A record is appended only when the start of its epoch, and of all earlier epochs, is durable in the write-ahead
     /// log (rule R8). The reason is that an epoch without records is stored only there.
@@ -47,46 +47,58 @@ impl FetchState {
     /// Without this order, a crash could leave a replica with the later records but without such an epoch. If that
     /// replica became the leader, it would make its followers drop the epoch too. Their logs would then look older than
     /// they are, and they could vote for a candidate that lacks committed records (rule R1).
-    pub(crate) fn take_records(
+    pub(crate) fn accept(
         &mut self,
         response: &mut FetchResponse,
-        records: Bytes,
+        records: &Bytes,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> bool {
-        if matches!(response.body, FetchBody::Tail { .. }) {
-            let waits = state.log.is_writing_before_append();
-            self.refetch_after_write |= waits;
-            self.records = (state.lifecycle.phase() == Phase::Running && !waits).then_some(records);
-            return self.records.is_some();
-        }
-        let FetchBody::Records { epoch_markers, spans, .. } = &mut response.body else { return true };
-        if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
+        debug_assert!(self.records.is_none(), "the consensus looks at one response at a time");
+        let (epoch_markers, spans) = match &mut response.body {
+            FetchBody::Records { epoch_markers, spans, .. } => (epoch_markers, spans),
+            FetchBody::Tail { .. } => return self.accept_snapshot(records, state),
+            _ => return true,
+        };
+        if !records.is_empty() {
             // A stopping replica drops fetched records. It stops only once its log is fully flushed, which would never
             // happen if new records kept arriving.
-            return false;
-        }
-        let end = state.log.stored().log_end();
-        let is_current = (response.epoch, response.position.offset) == (state.raft.epoch(), end);
-        if !records.is_empty() && is_current && !state.log.is_truncating() {
-            state.log.inherit(end, response.compacted, response.epoch, out);
-        }
-        if !records.is_empty() && state.log.is_writing_before_append() {
-            self.refetch_after_write = true;
-            return false;
+            if state.lifecycle.phase() != Phase::Running {
+                return false;
+            }
+            let end = state.log.stored().log_end();
+            let continues_log = response.epoch == state.raft.epoch() && response.position.offset == end;
+            if continues_log && !state.log.is_truncating() {
+                state.log.inherit(end, response.compacted, response.epoch, out);
+            }
+            if state.log.is_writing_before_append() {
+                self.awaits_writes = true;
+                return false;
+            }
         }
         let latest = state.log.stored().epoch_cache().latest();
-        let first_new = epoch_markers
-            .iter()
-            .find(|epoch_marker| epoch_marker.epoch > latest)
-            .map(|epoch_marker| epoch_marker.start);
-        let upto = first_new.into_iter().chain(resumable_end(&records, &state.log)).min();
-        *spans = spans_of(&records, upto.unwrap_or(Offset::MAX), &state.log);
-        self.records = Some(records);
+        let next_epoch = epoch_markers.iter().find(|marker| marker.epoch > latest);
+        let epoch_end = next_epoch.map_or(Offset::MAX, |marker| marker.start);
+        let upto = epoch_end.min(resumable_end(records, &state.log).unwrap_or(Offset::MAX));
+        *spans = spans_of(records, upto, &state.log);
+        self.records = Some(records.clone());
         true
     }
 
-    /// Keeps a response that [`FetchState::take_records`] has refused, if it only waits for WAL writes.
+    /// As [`FetchState::accept`], for the producer snapshot with which a follower begins at the tail.
+    fn accept_snapshot(&mut self, snapshot: &Bytes, state: &State) -> bool {
+        if state.log.is_writing_before_append() {
+            self.awaits_writes = true;
+            return false;
+        }
+        if state.lifecycle.phase() != Phase::Running {
+            return false;
+        }
+        self.records = Some(snapshot.clone());
+        true
+    }
+
+    /// Keeps a response that [`FetchState::accept`] has refused, if it only waits for WAL writes.
     ///
     /// Every copy of a compacted log has such writes, and so has each epoch of a backlog. Fetching the records again
     /// would stall the copy, because the leader's broker takes an early second response to the same fetch for a
@@ -94,12 +106,12 @@ impl FetchState {
     #[mutation(DropWaitingResponse => drop((envelope, records)))]
     pub(crate) fn hold(&mut self, envelope: Envelope, records: Bytes) {
         let is_single = matches!(&envelope.message, Message::FetchResponse(one) if one.stream == 0);
-        self.held = (is_single && self.refetch_after_write).then(|| Box::new((envelope, records)));
+        self.held = (is_single && self.awaits_writes).then(|| Box::new((envelope, records)));
     }
 
     /// Returns the response that was kept until the WAL writes are durable.
-    pub(crate) const fn take_held(&mut self) -> Option<Box<(Envelope, Bytes)>> {
-        self.held.take()
+    pub(crate) fn take_held(&mut self) -> Option<(Envelope, Bytes)> {
+        self.held.take().map(|held| *held)
     }
 
     /// The size of the records of the response that is being processed.
@@ -107,59 +119,57 @@ impl FetchState {
         self.records.as_ref().map_or(0, |records| records.len() as u64)
     }
 
+    /// Whether that response is appended with one write, and acknowledged by the next fetch.
+    pub(crate) fn is_small(&self) -> bool {
+        self.bytes() <= SMALL_RESPONSE_BYTES
+    }
+
     /// The producer snapshot of the response that is being processed.
     pub(crate) fn take_snapshot(&mut self) -> Bytes {
         self.records.take().unwrap_or_default()
     }
 
-    /// Schedules the next fetch after a failed skip.
+    /// Schedules the next fetch.
     pub(crate) const fn pause_until(&mut self, at: Instant) {
         self.refetch_at = at;
     }
 
     /// Called after Raft has processed the fetch response.
-    pub(crate) fn received(&mut self) {
+    pub(crate) fn drop_records(&mut self) {
         self.records = None;
     }
 
-    /// Appends the fetched records below `upto`. Returns the event for Raft: `Appended`, `AppendedLittle`, or
-    /// `AppendRefused` if no record was appended. The second value is `Err` if the log has failed.
-    pub(crate) fn append(
-        &mut self,
-        now: Now,
-        upto: Offset,
-        log: &mut LogWriter,
-        out: &mut Vec<ReplicaEffect>,
-    ) -> (Event, Result<(), LogFailed>) {
-        let before = log.stored().log_end();
+    /// Appends the fetched records below `upto`. After a refusal, the follower fetches the rest again later.
+    pub(crate) fn append(&mut self, now: Now, upto: Offset, log: &mut LogWriter) -> Result<(), LogFailed> {
+        let is_small = self.is_small();
         let mut records = self.records.take().unwrap_or_default();
-        let is_little = records.len() <= SMALL_RESPONSE_BYTES;
-        let wanted = Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto);
-        let (count, bytes) = wanted.fold((0, 0), |(count, bytes), (_, batch)| (count + 1, bytes + batch.len()));
-        records.truncate(bytes);
-        // After a refusal the batches are appended singly, so that those before a bad one stay.
-        if is_little && count > 1 && log.append_together(&records, now) {
-            records.clear();
+        let mut count = 0;
+        let mut bytes = 0;
+        for (_, batch) in Batches::below(&records, upto) {
+            count += 1;
+            bytes += batch.len();
         }
-        let mut outcome = Ok(());
+        records.truncate(bytes);
+        if is_small && count > 1 && log.append_together(&records, now) {
+            return Ok(());
+        }
+        // Each batch has a write of its own, so that those before a bad one stay.
         for (_, batch) in Batches(records) {
             if let Err((pause, error)) = log.append_replicated(&batch, now) {
-                self.refetch_at = now.instant.after(pause);
-                outcome = log.append_failed(&error);
-                break;
+                self.pause_until(now.instant.after(pause));
+                return log.append_failed(&error);
             }
         }
-        log.allocate_ahead(out);
-        let end = log.stored().log_end();
-        let appended = if is_little { Event::AppendedLittle { end } } else { Event::Appended { end } };
-        (if end > before { appended } else { Event::AppendRefused }, outcome)
+        Ok(())
     }
 
-    /// Called when a Raft write is durable. Returns true if the follower was waiting for it and should now fetch again.
-    pub(crate) fn write_done(&mut self, log: &LogWriter) -> bool {
-        let is_over = self.refetch_after_write && !log.is_writing_before_append();
-        self.refetch_after_write &= !is_over;
-        is_over
+    /// Returns true if the follower has waited for WAL writes, and the last of them is durable now.
+    pub(crate) fn end_wait_for_writes(&mut self, log: &LogWriter) -> bool {
+        if !self.awaits_writes || log.is_writing_before_append() {
+            return false;
+        }
+        self.awaits_writes = false;
+        true
     }
 
     /// Returns whether the follower's backoff has expired and it should fetch again.
@@ -179,17 +189,23 @@ impl FetchState {
 /// For a partial copy of a compacted log: returns the last offset in `records` at which no transaction is open. The
 /// copy can resume only from such an offset, so the follower stops there and fetches the rest again (compaction K9).
 fn resumable_end(records: &Bytes, log: &LogWriter) -> Option<Offset> {
-    log.stored().compaction_state().copied?;
+    let is_partial_copy = log.stored().compaction_state().copied.is_some();
+    if !is_partial_copy {
+        return None;
+    }
     let mut open: BTreeSet<_> = log.stored().view().open_transactions().iter().map(|one| one.producer.id).collect();
-    let ends = Batches(records.clone()).filter_map(|(header, _)| {
+    let mut end = None;
+    for (header, _) in Batches(records.clone()) {
         if header.is_control() {
             open.remove(&header.producer_id);
         } else if header.is_transactional() {
             open.insert(header.producer_id);
         }
-        open.is_empty().then_some(header.last_offset() + 1)
-    });
-    ends.last()
+        if open.is_empty() {
+            end = Some(header.last_offset() + 1);
+        }
+    }
+    end
 }
 
 /// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.
@@ -197,7 +213,7 @@ fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let start = log.stored().log_start();
     let end = log.stored().log_end();
-    for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
+    for (header, _) in Batches::below(records, upto) {
         // After a reset, the log start offset may lie inside the first fetched batch. The span then begins at the log
         // start offset, not at the batch's base offset.
         let holds_start = spans.is_empty() && start == end && header.base_offset < end;
@@ -215,6 +231,13 @@ fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
 
 /// Iterates over the complete record batches at the start of a buffer.
 struct Batches(Bytes);
+
+impl Batches {
+    /// The batches of `records` that end below `upto`.
+    fn below(records: &Bytes, upto: Offset) -> impl Iterator<Item = (BatchHeader, Bytes)> + use<> {
+        Self(records.clone()).take_while(move |(header, _)| header.last_offset() < upto)
+    }
+}
 
 impl Iterator for Batches {
     type Item = (BatchHeader, Bytes);

@@ -12,8 +12,8 @@ use millrace_types::{Instant, Now, Offset};
 /// Tracks the flushes that are not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct PendingFlushes {
-    /// The end of the last of them. They are answered in order, and an answer stands for the earlier ones too.
-    awaited: Option<Offset>,
+    /// The end offset of the last of them. They are answered in order, and an answer stands for the earlier ones too.
+    awaited_end: Option<Offset>,
     /// Whether that is the flush of a start. It must not share its fate with newer records (`FlushWork::rewritten`).
     is_rewritten: bool,
     /// The number of answers so far.
@@ -24,12 +24,12 @@ pub(crate) struct PendingFlushes {
 
 impl PendingFlushes {
     pub(crate) const fn is_running(&self) -> bool {
-        self.awaited.is_some()
+        self.awaited_end.is_some()
     }
 
     /// If a flush is in progress, a number that changes with each answer.
     pub(crate) fn running(&self) -> Option<u64> {
-        self.awaited.map(|_| self.answers)
+        self.is_running().then_some(self.answers)
     }
 
     /// Whether a flush may be requested before the previous one is answered.
@@ -41,7 +41,12 @@ impl PendingFlushes {
     /// Returns the next flush if either the topic's flush policy or a segment roll requires one.
     pub(crate) fn take_due(&self, log: &mut Log, now: Now) -> Option<FlushWork> {
         let unflushed = log.unflushed_records();
-        if unflushed == 0 || self.awaited.is_some_and(|end| end >= log.log_end() || !self.may_overlap(log)) {
+        if unflushed == 0 {
+            return None;
+        }
+        if let Some(awaited) = self.awaited_end
+            && (awaited >= log.log_end() || !self.may_overlap(log))
+        {
             return None;
         }
         let is_due = self.is_wanted || unflushed >= log.config().flush_messages || self.deadline(log) <= now.instant;
@@ -56,20 +61,21 @@ impl PendingFlushes {
         }
     }
 
+    /// Makes the next flush due.
     pub(crate) const fn want(&mut self) {
         self.is_wanted = true;
     }
 
-    /// `work` is requested.
+    /// Notes that `work` has been requested.
     pub(crate) const fn begin(&mut self, work: &FlushWork) {
-        self.awaited = Some(work.upto);
+        self.awaited_end = Some(work.upto);
         self.is_rewritten = work.rewritten;
         self.is_wanted = false;
     }
 
     /// The flushes up to `upto` have ended.
     pub(crate) fn end(&mut self, upto: Offset) {
-        self.awaited.take_if(|end| *end <= upto);
+        self.awaited_end.take_if(|end| *end <= upto);
         self.answers += 1;
     }
 }

@@ -2,6 +2,7 @@
 
 mod before_corrupt_range;
 mod calls;
+mod fetch;
 mod invariants;
 mod memory_reports;
 mod offline;
@@ -40,7 +41,7 @@ use crate::reopening::{OpenJobs, Reopening};
 use crate::requests::{Requests, refuse};
 use crate::reservation::Reservation;
 use crate::send_budget::SendBudget;
-use crate::serving::DelayedResponses;
+use crate::serving::FetchServer;
 use crate::settings::Replication;
 use crate::space::DiskSpace;
 use crate::state::{State, WriteGate};
@@ -91,7 +92,7 @@ pub struct Replica {
     requests: Requests,
     fetching: FetchState,
     reservation: Reservation,
-    serving: DelayedResponses,
+    serving: FetchServer,
     integrity: IntegrityTasks,
     corrupt_range: Option<Box<CorruptRangeRepair>>,
     tasks: Tasks,
@@ -138,7 +139,7 @@ impl Replica {
             requests: Requests::default(),
             fetching: FetchState::default(),
             reservation: Reservation::new(parts.space),
-            serving: DelayedResponses::new(parts.fetch_max_bytes, parts.send_budget),
+            serving: FetchServer::new(parts.fetch_max_bytes, parts.send_budget),
             integrity: IntegrityTasks::default(),
             corrupt_range,
             tasks: Tasks::default(),
@@ -331,7 +332,7 @@ impl Replica {
             }
             JobResult::Task(_) => self.complete_for_task(now, ReplicaEvent::JobDone(result), out),
             JobResult::Warmed { token } => {
-                if let Some(served) = self.serving.warmed(token, &self.state, &mut self.integrity, out) {
+                if let Some(served) = self.serving.resume_warmed(token, &self.state, &mut self.integrity, out) {
                     self.deliver(now, served, out);
                 }
             }
@@ -378,16 +379,6 @@ impl Replica {
                     refuse(out, from, ErrorCode::KafkaStorageError);
                 }
                 self.give_up(failed, out);
-            }
-        }
-    }
-
-    /// Goes on fetching if the follower has put a response aside to wait for WAL writes, and these are now durable.
-    fn refetch_if_written(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        if self.fetching.write_done(&self.state.log) {
-            match self.fetching.take_held() {
-                Some(held) => self.receive(now, held.0, held.1, out),
-                None => self.deliver_running(now, Event::Refetch, out),
             }
         }
     }

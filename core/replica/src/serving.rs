@@ -17,7 +17,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Compacted, Envelope, Event, FetchBody, FetchResponse, Message, ReplicaKey};
-use millrace_storage::{LogError, ReadError, Slice};
+use millrace_storage::{LogError, ReadError, Slice, WarmJob};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
@@ -33,53 +33,64 @@ const ROOM_PAUSE: Duration = Duration::from_millis(50);
 /// pages can be evicted before they are sent.
 const MAX_WARM_ROUNDS: usize = 2;
 
-/// The delayed fetch responses: at most one per follower, since a stream goes on only after [`Event::Served`].
+/// Attaches the records to a leader's fetch responses, and keeps those that must wait. Each follower has at most one,
+/// since a stream goes on only after [`Event::Served`].
 #[derive(Debug)]
-pub(crate) struct DelayedResponses {
+pub(crate) struct FetchServer {
     /// The maximum bytes of records per response (`replica.fetch.max.bytes`). A single batch may exceed this limit.
     max_bytes: usize,
     pub(crate) windows: Windows,
-    /// Responses that wait for records that are being read into memory, by token.
-    warming: BTreeMap<u64, Response>,
+    /// Responses that wait for a storage thread, by the token of its job.
+    awaiting_disk: BTreeMap<u64, Response>,
     last_token: u64,
     /// Responses that wait for room in the send queue, each with the time of its next attempt.
-    crowded: BTreeMap<ReplicaKey, (Instant, Response)>,
+    awaiting_room: BTreeMap<ReplicaKey, (Instant, Response)>,
 }
 
 /// A fetch response that has not been sent yet.
 #[derive(Debug)]
 pub(crate) struct Response {
     to: ReplicaKey,
-    response: FetchResponse,
+    message: FetchResponse,
     /// How many times the response's records have been read into the page cache.
-    rounds: usize,
+    warm_rounds: usize,
 }
 
 impl Response {
-    pub(crate) const fn new(to: ReplicaKey, response: FetchResponse) -> Self {
-        Self { to, response, rounds: 0 }
+    pub(crate) const fn new(to: ReplicaKey, message: FetchResponse) -> Self {
+        Self { to, message, warm_rounds: 0 }
     }
 
     /// Whether this replica still leads the epoch of the response.
-    fn is_valid(&self, state: &State) -> bool {
-        state.lifecycle.is_running() && state.is_elected() && state.raft.epoch() == self.response.epoch
+    fn is_current(&self, state: &State) -> bool {
+        state.lifecycle.is_running() && state.is_elected() && state.raft.epoch() == self.message.epoch
     }
 }
 
-impl DelayedResponses {
+/// The outcome of reading the records for a response.
+enum Read {
+    /// These batches, which end at this offset.
+    Records(Bytes, Offset),
+    /// The response goes without records, and the follower fetches again.
+    Nothing,
+    /// The job must bring the records into memory first.
+    Cold(WarmJob),
+}
+
+impl FetchServer {
     pub(crate) const fn new(max_bytes: usize, send_budget: Arc<SendBudget>) -> Self {
         Self {
             max_bytes,
             windows: Windows::new(send_budget),
-            warming: BTreeMap::new(),
+            awaiting_disk: BTreeMap::new(),
             last_token: 0,
-            crowded: BTreeMap::new(),
+            awaiting_room: BTreeMap::new(),
         }
     }
 
     /// When to retry the responses that wait for room in a send queue.
     pub(crate) fn deadline(&self) -> Instant {
-        self.crowded.values().map(|(until, _)| *until).min().unwrap_or(Instant::NEVER)
+        self.awaiting_room.values().map(|(until, _)| *until).min().unwrap_or(Instant::NEVER)
     }
 
     /// Sends a fetch response with up to `max_bytes` of records, or delays it if the follower's send queue is full.
@@ -94,36 +105,40 @@ impl DelayedResponses {
     ) -> Option<Event> {
         let to = response.to;
         // A new response replaces any delayed response to the same follower.
-        self.warming.retain(|_, waiting| waiting.to != to);
-        self.crowded.remove(&to);
+        self.awaiting_disk.retain(|_, waiting| waiting.to != to);
+        self.awaiting_room.remove(&to);
         self.windows.follow(&state.raft);
-        let send_budget = &self.windows.send_budget;
-        let in_sync = || state.raft.in_sync_full().contains(&to);
-        let is_full = send_budget.is_full(to.broker, false) && (send_budget.is_full(to.broker, true) || !in_sync());
-        if is_full || self.windows.is_closed(to.broker, state.raft.streams_backlog(to)) {
-            self.crowded.insert(to, (now.instant.after(ROOM_PAUSE), response));
+        if !self.has_room_for(to, state) {
+            self.awaiting_room.insert(to, (now.instant.after(ROOM_PAUSE), response));
             return None;
         }
         self.respond(response, state, integrity, out)
     }
 
+    fn has_room_for(&self, to: ReplicaKey, state: &State) -> bool {
+        let budget = &self.windows.send_budget;
+        // A follower that is in sync has a higher limit.
+        let is_in_sync = || state.raft.in_sync_full().contains(&to);
+        let fits_queue = !budget.is_full(to.broker, false) || (!budget.is_full(to.broker, true) && is_in_sync());
+        fits_queue && !self.windows.is_closed(to.broker, state.raft.streams_backlog(to))
+    }
+
     /// Returns the next response whose wait for room is over, and that can still be served.
-    pub(crate) fn take_crowded(&mut self, now: Now, state: &State) -> Option<Response> {
-        let mut due = self.crowded.extract_if(.., |_, (until, _)| *until <= now.instant);
-        let (to, (_, Response { response, .. })) = due.find(|(_, (_, response))| response.is_valid(state))?;
-        Some(Response::new(to, response))
+    pub(crate) fn take_due(&mut self, now: Now, state: &State) -> Option<Response> {
+        let due = self.awaiting_room.extract_if(.., |_, (until, _)| *until <= now.instant);
+        due.map(|(_, (_, response))| response).find(|response| response.is_current(state))
     }
 
     /// Resumes the fetch response `token`, whose records have been read into the page cache.
-    pub(crate) fn warmed(
+    pub(crate) fn resume_warmed(
         &mut self,
         token: u64,
         state: &State,
         integrity: &mut IntegrityTasks,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
-        let mut response = self.warming.remove(&token).filter(|response| response.is_valid(state))?;
-        response.rounds += 1;
+        let mut response = self.end_wait_for_disk(token, state)?;
+        response.warm_rounds += 1;
         self.respond(response, state, integrity, out)
     }
 
@@ -136,26 +151,30 @@ impl DelayedResponses {
         state: &State,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        let Some(Response { to, response, .. }) = self.warming.remove(&token).filter(|one| one.is_valid(state)) else {
-            return;
-        };
+        let Some(Response { to, message, .. }) = self.end_wait_for_disk(token, state) else { return };
         match snapshot {
             Ok(records) => {
-                out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up: true })
+                out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(message), records, catch_up: true });
             }
             Err(error) => {
-                tracing::warn!(partition = %state.partition(), %error, "the producers for a follower cannot be read")
+                tracing::warn!(partition = %state.partition(), %error, "the producers for a follower cannot be read");
             }
         }
     }
 
     /// Keeps `response` until a job has ended, and returns the token for that job.
-    fn delay(&mut self, response: Response) -> u64 {
+    fn wait_for_disk(&mut self, response: Response) -> u64 {
         self.last_token += 1;
-        self.warming.insert(self.last_token, response);
+        self.awaiting_disk.insert(self.last_token, response);
         self.last_token
     }
 
+    /// Returns the response of the job `token`, unless a newer response or another epoch has made it obsolete.
+    fn end_wait_for_disk(&mut self, token: u64, state: &State) -> Option<Response> {
+        self.awaiting_disk.remove(&token).filter(|response| response.is_current(state))
+    }
+
+    /// Sends `response` with its records, or lets it wait for the disk.
     fn respond(
         &mut self,
         response: Response,
@@ -163,33 +182,26 @@ impl DelayedResponses {
         integrity: &mut IntegrityTasks,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
-        if let FetchBody::Tail { tail, .. } = response.response.body {
-            let job = state.log.stored().snapshot_at(tail.offset);
-            out.push(ReplicaEffect::Job(DiskJob::snapshot(self.delay(response), job)));
-            return None;
-        }
-        let FetchBody::Records { upto, .. } = response.response.body else {
-            debug_assert!(false, "only responses with records are served");
-            return None;
+        let from = response.message.position.offset;
+        let upto = match response.message.body {
+            FetchBody::Records { upto, .. } => upto,
+            FetchBody::Tail { tail, .. } => {
+                let job = state.log.stored().snapshot_at(tail.offset);
+                out.push(ReplicaEffect::Job(DiskJob::snapshot(self.wait_for_disk(response), job)));
+                return None;
+            }
+            _ => {
+                debug_assert!(false, "only responses with records are served");
+                return None;
+            }
         };
-        let from = response.response.position.offset;
-        let (records, end) = match read(state, from, upto, self.max_bytes) {
-            // Send an empty response. Raft decides about the follower's next fetch with the new state of compaction.
-            _ if is_outdated(from, response.response.compacted, state.log.compacted()) => (Bytes::new(), from),
-            Ok(slice) => match slice.cold {
-                None => (slice.bytes, slice.next),
-                Some(job) if response.rounds < MAX_WARM_ROUNDS => {
-                    out.push(ReplicaEffect::Job(DiskJob::warm(self.delay(response), job)));
-                    return None;
-                }
-                // The records are still not in the page cache after `MAX_WARM_ROUNDS` reads. Send an empty response;
-                // the follower will fetch again.
-                Some(_) => (Bytes::new(), from),
-            },
-            // The records have left the disk since the response was built. The next fetch gets the tail, or a reset.
-            Err(ReadError::Remote) => (Bytes::new(), from),
-            Err(ReadError::OutOfRange { start, .. }) if from < start => (Bytes::new(), from),
-            Err(error) => not_read(from, &error, state, integrity),
+        let (records, end) = match self.read_records(&response, upto, state, integrity) {
+            Read::Records(records, end) => (records, end),
+            Read::Nothing => (Bytes::new(), from),
+            Read::Cold(job) => {
+                out.push(ReplicaEffect::Job(DiskJob::warm(self.wait_for_disk(response), job)));
+                return None;
+            }
         };
         if end == from && integrity.is_corrupt() {
             // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
@@ -197,13 +209,41 @@ impl DelayedResponses {
             // leads.
             return None;
         }
+
         let (records, end) = rest_of_filler(&records, from).unwrap_or((records, end));
-        let Response { to, mut response, .. } = response;
-        response.limit(end);
+        let Response { to, mut message, .. } = response;
+        message.limit(end);
+        let is_streamed = message.stream != 0;
+        let bytes = records.len();
         let catch_up = state.raft.streams_backlog(to) || (end < upto && !state.raft.in_sync_full().contains(&to));
-        let served = (response.stream != 0).then_some(Event::Served { to, offsets: from..end, bytes: records.len() });
-        out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up });
-        served
+        out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(message), records, catch_up });
+        is_streamed.then_some(Event::Served { to, offsets: from..end, bytes })
+    }
+
+    /// Reads the records of `response` below `upto`. Schedules a check if the read finds new corruption.
+    fn read_records(&self, response: &Response, upto: Offset, state: &State, integrity: &mut IntegrityTasks) -> Read {
+        let from = response.message.position.offset;
+        let slice = read(state, from, upto, self.max_bytes);
+        if is_outdated(from, response.message.compacted, state.log.compacted()) {
+            // Raft decides about the follower's next fetch with the new state of compaction.
+            return Read::Nothing;
+        }
+        match slice {
+            Ok(Slice { cold: None, bytes, next, .. }) => Read::Records(bytes, next),
+            Ok(Slice { cold: Some(job), .. }) if response.warm_rounds < MAX_WARM_ROUNDS => Read::Cold(job),
+            // The pages were evicted again after each round.
+            Ok(_) => Read::Nothing,
+            // The records have left the disk since the response was built. The next fetch gets the tail, or a reset.
+            Err(ReadError::Remote) => Read::Nothing,
+            Err(ReadError::OutOfRange { start, .. }) if from < start => Read::Nothing,
+            Err(error) => {
+                tracing::error!(partition = %state.partition(), from, %error, "records for a follower cannot be read");
+                if matches!(error, ReadError::Quarantined { .. }) && !integrity.is_corrupt() {
+                    integrity.check_later(from);
+                }
+                Read::Nothing
+            }
+        }
     }
 }
 
@@ -233,16 +273,6 @@ fn rest_of_filler(records: &[u8], from: Offset) -> Option<(Bytes, Offset)> {
     let first = BatchHeader::parse(records).ok().filter(|first| first.is_filler() && first.base_offset < from)?;
     let rest = from..first.last_offset() + 1;
     Some((Bytes::copy_from_slice(&BatchHeader::filler(&rest, first.leader_epoch)), rest.end))
-}
-
-/// Handles a failed read: the follower gets no records and fetches again. Schedules a check if the read has found new
-/// corruption.
-fn not_read(from: Offset, error: &ReadError, state: &State, integrity: &mut IntegrityTasks) -> (Bytes, Offset) {
-    tracing::error!(partition = %state.partition(), from, %error, "records for a follower cannot be read");
-    if matches!(error, ReadError::Quarantined { .. }) && !integrity.is_corrupt() {
-        integrity.check_later(from);
-    }
-    (Bytes::new(), from)
 }
 
 /// Answers "not leader" to a fetch that reaches a replica that is not running.

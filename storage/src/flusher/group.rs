@@ -40,6 +40,9 @@ pub(super) enum FlushMessage {
     Stop,
 }
 
+/// The flush of one log, with its callback and its ticket.
+type Job = (TopicPartition, FlushWork, (JobCallback, u64));
+
 /// The state of the group commit's thread.
 pub(super) struct GroupCommit {
     pub(super) queue: Receiver<FlushMessage>,
@@ -56,10 +59,10 @@ pub(super) struct GroupCommit {
 impl GroupCommit {
     /// Serves the queue until a stop message, or until all senders are gone.
     pub(super) fn run(mut self) {
-        let mut stopping = false;
+        // The time at which the flushed offsets of earlier groups must become durable.
         let mut wal_due = None;
         let mut last_size = 0;
-        while !stopping {
+        loop {
             if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.wal.request_flush();
             }
@@ -67,10 +70,10 @@ impl GroupCommit {
                 Some(due) if last_size >= BUSY_GROUP => self.queue.recv_deadline(due),
                 due => receive(&self.queue, due),
             };
-            stopping = match message {
+            let is_last_group = match message {
                 Ok(FlushMessage::Waiting) => false,
-                Err(RecvTimeoutError::Timeout) => continue,
                 Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => true,
+                Err(RecvTimeoutError::Timeout) => continue,
             };
             let group = self.gate.lock().flushes.take();
             if !group.is_empty() {
@@ -78,43 +81,64 @@ impl GroupCommit {
                 self.commit(group);
                 wal_due.get_or_insert_with(|| Instant::now() + WAL_FLUSH_INTERVAL);
             }
+            if is_last_group {
+                return;
+            }
         }
     }
 
-    fn commit(&mut self, group: Vec<(TopicPartition, FlushWork, (JobCallback, u64))>) {
-        let start = Instant::now();
-        let works: Vec<_> = group.iter().map(|(tp, work, _)| (*tp, work)).collect();
-        let result = self.journal.flush_group(&works, |files| {
-            StorageStats::add(&self.stats.grouped_files, files.len());
-            self.helpers.flush(files)
-        });
-        StorageStats::add(&self.stats.flush_micros, usize::try_from(start.elapsed().as_micros()).unwrap_or(usize::MAX));
-        if let Some(size) = self.costs.note(start.elapsed(), works.iter().map(|(_, work)| work.bytes)) {
-            self.journal.set_max_entry(size);
-        }
-        StorageStats::add(&self.stats.groups, 1);
-        StorageStats::add(&self.stats.grouped_jobs, group.len());
-        self.stats.largest_group.fetch_max(group.len() as u64, Ordering::Relaxed);
-        StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));
+    /// Makes the records of `group` durable, and answers its jobs.
+    fn commit(&mut self, group: Vec<Job>) {
+        debug_assert!(!group.is_empty());
         let jobs = group.len();
-        let mut recorded = Vec::with_capacity(jobs);
-        for (tp, work, (done, ticket)) in group {
-            if result.is_ok() || !work.rewritten {
-                recorded.push((tp, work.upto, ticket));
-            }
-            drop(work);
-            done(result.clone());
-        }
-        match result {
-            Ok(()) => self.wal.record_flushed(recorded),
-            Err(error) => self.wal.record_failed(&recorded, &error),
-        }
+        let result = self.flush(&group);
+        self.count(jobs, &result);
+        self.answer(group, result);
         if self.journal.is_checkpoint_due() {
             let _already_woken = self.checkpoint.try_send(());
         }
         // Decrement `flushes_waiting` only after the flushed offsets are recorded. When it is 0, the WAL thread assumes
         // that no flush job is about to record an offset.
         self.stats.flushes_waiting.fetch_sub(jobs, Ordering::Release);
+    }
+
+    /// Flushes the journal and the files of `group`. The time that this takes decides which appends go to the journal.
+    fn flush(&mut self, group: &[Job]) -> Result<(), DiskError> {
+        let start = Instant::now();
+        let works: Vec<_> = group.iter().map(|(partition, work, _)| (*partition, work)).collect();
+        let result = self.journal.flush_group(&works, |files| {
+            StorageStats::add(&self.stats.grouped_files, files.len());
+            self.helpers.flush(files)
+        });
+        let took = start.elapsed();
+        StorageStats::add(&self.stats.flush_micros, usize::try_from(took.as_micros()).unwrap_or(usize::MAX));
+        if let Some(size) = self.costs.note(took, works.iter().map(|(_, work)| work.bytes)) {
+            self.journal.set_max_entry(size);
+        }
+        result
+    }
+
+    fn count(&self, jobs: usize, result: &Result<(), DiskError>) {
+        StorageStats::add(&self.stats.groups, 1);
+        StorageStats::add(&self.stats.grouped_jobs, jobs);
+        self.stats.largest_group.fetch_max(jobs as u64, Ordering::Relaxed);
+        StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));
+    }
+
+    /// Passes `result` to each job, and then notes it in the write-ahead log. No acknowledgement waits for that note.
+    fn answer(&self, group: Vec<Job>, result: Result<(), DiskError>) {
+        let mut ends = Vec::with_capacity(group.len());
+        for (partition, work, (done, ticket)) in group {
+            if result.is_ok() || !work.rewritten {
+                ends.push((partition, work.upto, ticket));
+            }
+            drop(work);
+            done(result.clone());
+        }
+        match result {
+            Ok(()) => self.wal.record_flushed(ends),
+            Err(error) => self.wal.record_failed(&ends, &error),
+        }
     }
 }
 

@@ -4,14 +4,14 @@
 //! header and payload, and then the in-memory state is updated.
 //!
 //! The log first compares the sequence with the producer's last five batches. A repeated batch is not written, and its
-//! answer waits for the first append. A new batch must meet its conditions.
+//! answer waits for the first append.
 
 mod mirror;
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN, ValidBatches};
+use millrace_protocol::{BatchError, BatchHeader, CRC_START, HEADER_LEN, ValidBatches};
 use millrace_types::{LeaderEpoch, Now, Offset, Timestamp, VerificationToken};
 
 use super::Log;
@@ -73,22 +73,24 @@ impl Log {
             return Err(AppendError::RecordListTooLarge { size, limit });
         }
         let token = token.filter(|token| token.leader_epoch == epoch);
-        let sequence = match self.producers.check(batches.header(), token, self.config.max_producers) {
+        let header = batches.header();
+        match self.producers.check(header, token, self.config.max_producers) {
+            Ok(Sequence::Duplicate { base_offset, last_offset, timestamp }) => {
+                let log_append_time = if batches.is_stamped() { timestamp } else { -1 };
+                Ok(Appended { base_offset, last_offset, log_append_time, duplicate: true })
+            }
+            Ok(Sequence::Due) if self.producers.last_offset(header.producer_id).is_none() => {
+                self.append_first(batches, epoch, now)
+            }
+            Ok(Sequence::Due) => self.append_checked(batches, epoch, now),
+            // A restored log may know a producer only from the markers that the restore has written.
             Err(AppendError::OutOfOrderSequence { .. })
-                if self.config.restored_below > 0 && self.producers.follows_only_markers(batches.header(), token) =>
+                if self.config.restored_below > 0 && self.producers.follows_only_markers(header, token) =>
             {
-                return self.append_first(batches, epoch, now);
+                self.append_first(batches, epoch, now)
             }
-            Ok(Sequence::Due) if self.producers.last_offset(batches.header().producer_id).is_none() => {
-                return self.append_first(batches, epoch, now);
-            }
-            checked => checked?,
-        };
-        if let Sequence::Duplicate { base_offset, last_offset, timestamp } = sequence {
-            let log_append_time = if batches.is_stamped() { timestamp } else { -1 };
-            return Ok(Appended { base_offset, last_offset, log_append_time, duplicate: true });
+            Err(error) => Err(error),
         }
-        self.append_checked(batches, epoch, now)
     }
 
     /// Appends a batch whose sequence the log cannot check.
@@ -166,15 +168,15 @@ impl Log {
         let limit = self.config.segment_limit();
         // A few fillers can span more offsets than a segment may have.
         let span = checked.last().map_or(0, |(last, _)| last.last_offset()) - self.active.base();
-        let together = batches.len() as u64 <= limit && span <= i64::from(i32::MAX);
-        if together {
+        let fits_one_write = batches.len() as u64 <= limit && span <= i64::from(i32::MAX);
+        if fits_one_write {
             self.make_room(first, batches.len() as u64, now)?;
             self.write(&[batches], batches.len() as u64, now)?;
         }
         let mut last_offset = base_offset - 1;
         for (header, batch) in &checked {
             let size = batch.len() as u64;
-            if !together {
+            if !fits_one_write {
                 self.make_room(header, size, now)?;
                 self.write(&[batch], size, now)?;
             }
@@ -203,7 +205,7 @@ impl Log {
             }
             let batch = rest.split_to(size);
             if !header.is_checksum_valid(&batch) {
-                let actual = millrace_protocol::crc32c(batch.get(21..).unwrap_or_default());
+                let actual = millrace_protocol::crc32c(batch.get(CRC_START..).unwrap_or_default());
                 return Err(BatchError::Crc { expected: header.crc, actual }.into());
             }
             let is_first = checked.is_empty() && self.log_start() == self.log_end();
@@ -244,9 +246,6 @@ impl Log {
 
     /// Writes `size` bytes after the last batch, into allocated space. A failed write leaves unknown contents in the
     /// page cache, so the log then refuses all writes (it is poisoned).
-    ///
-    /// The log stays usable in two cases: the file could not be opened, or the disk was full and nothing of the write
-    /// remains. If the disk is too full even to zero a partial write, the log is opened again once there is space.
     fn write(&mut self, parts: &[&[u8]], size: u64, now: Now) -> Result<(), AppendError> {
         let position = self.active.used();
         let file = self.active.buffered_file().map_err(AppendError::disk)?;
@@ -256,26 +255,34 @@ impl Log {
             Some(buffers) => file.append(position, parts, buffers, (self.partition, self.active.base())),
             None => file.write_at(position, parts).map(|()| None),
         };
-        let error = match written {
+        match written {
             Ok(buffered) => {
                 self.flush.wrote(&self.active, self.log_end(), parts, buffered, limit);
-                return Ok(());
+                Ok(())
             }
-            Err(error) => error,
-        };
+            Err(error) => Err(self.write_failed(&*file, position..position + size, error)),
+        }
+    }
+
+    /// Handles the failed write of `range`, and returns the error of the append.
+    ///
+    /// The log stays usable in two cases: the file could not be opened, or the disk was full and nothing of the write
+    /// remains. If the disk is too full even to zero a partial write, the log is opened again once there is space.
+    #[cold]
+    fn write_failed(&self, file: &dyn File, range: Range<u64>, error: DiskError) -> AppendError {
         if matches!(error, DiskError::NoDescriptor { .. } | DiskError::Io { operation: "open", .. }) {
             // The file could not be opened again, so nothing was written.
-            return Err(AppendError::Storage(error));
+            return AppendError::Storage(error);
         }
         if !error.is_full() {
             self.poison.fail(Activity::Append, &error);
-            return Err(AppendError::Storage(error));
+            return AppendError::Storage(error);
         }
-        match undo(&*file, position..position + size) {
-            Ok(()) => Err(AppendError::Full(error)),
+        match undo(file, range) {
+            Ok(()) => AppendError::Full(error),
             Err(failed) => {
                 self.poison.fail(if failed.is_full() { Activity::Truncation } else { Activity::Append }, &failed);
-                Err(AppendError::Storage(as_failure(failed)))
+                AppendError::Storage(as_failure(failed))
             }
         }
     }

@@ -64,7 +64,7 @@ impl Replica {
         if self.state.lifecycle.phase() == Phase::Failed {
             return self.state.raft.step(now.instant, event, &mut Vec::new());
         }
-        self.deliver_session(now, event, out);
+        self.deliver_from_start(now, event, out);
     }
 
     /// Stops waiting for voters that an operator has given up. The replica can be forced once it takes part.

@@ -2,7 +2,6 @@
 //! out. The documentation of `millrace_raft` lists the duties of a host.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
@@ -24,20 +23,19 @@ fn counts_at_once(_records: &[Record]) -> bool {
 impl Replica {
     /// Delivers an event to the consensus, and carries out its effects in their order.
     pub(super) fn deliver(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
-        let mut events = VecDeque::new();
+        // Events that result from an effect wait until the remaining effects have been carried out.
+        let mut later_events = VecDeque::new();
         let mut effects = Vec::new();
-        self.state.raft.step(now.instant, event, &mut effects);
-        while !(effects.is_empty() && events.is_empty()) {
+        let mut next = Some(event);
+        while let Some(event) = next {
+            self.state.raft.step(now.instant, event, &mut effects);
             for effect in effects.drain(..) {
                 if self.state.view.violation().is_some() {
                     return;
                 }
-                // Events that result from an effect are queued until the remaining effects have been carried out.
-                events.extend(self.carry_out(now, effect, out));
+                later_events.extend(self.carry_out(now, effect, out));
             }
-            if let Some(event) = events.pop_front() {
-                self.state.raft.step(now.instant, event, &mut effects);
-            }
+            next = later_events.pop_front();
         }
     }
 
@@ -50,7 +48,7 @@ impl Replica {
 
     /// Like [`Replica::deliver_running`], but also delivers before the replica starts: Raft must know at startup which
     /// replicas are reachable.
-    pub(super) fn deliver_session(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn deliver_from_start(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() == Phase::Opened || self.state.lifecycle.is_running() {
             self.deliver(now, event, out);
         }
@@ -68,26 +66,13 @@ impl Replica {
     }
 
     /// A busy follower learns of commits with a delay anyway, and saves a write for each of them within that delay.
-    fn is_commit_worth_noting(&mut self, now: Now, high_watermark: Offset) -> bool {
+    fn is_commit_note_due(&mut self, now: Now, high_watermark: Offset) -> bool {
         let is_busy = !self.state.is_elected() && high_watermark < self.state.log.stored().log_end();
-        let is_worth = !is_busy || self.next_commit_note <= now.instant;
-        if is_worth {
+        let is_due = !is_busy || self.next_commit_note <= now.instant;
+        if is_due {
             self.next_commit_note = now.instant.after(self.timing.watermark_delay);
         }
-        is_worth
-    }
-
-    /// A copy does not begin at the tail on a broker that has not found the cluster's store. The move would end, and
-    /// remove a replica that can read all records. A voter goes on, since acknowledgements depend on it (rule B8).
-    fn waits_for_store(&mut self, now: Now) -> bool {
-        let votes = self.state.raft.configuration().is_data_voter(self.state.raft.me().key);
-        if votes || self.state.store.is_verified() {
-            return false;
-        }
-        let Some(cause) = self.state.store.doubt() else { return false };
-        tracing::warn!(partition = %self.state.partition(), cause, "the copy of a tiered partition waits for the store");
-        self.fetching.pause_until(now.instant.after(Duration::from_secs(1)));
-        true
+        is_due
     }
 
     /// Dispatches a Raft effect to the component that carries it out. Returns the event that results immediately, if
@@ -111,17 +96,7 @@ impl Replica {
             Effect::Serve { to, response } => {
                 return self.serving.serve(now, Response::new(to, response), &self.state, &mut self.integrity, out);
             }
-            Effect::Append { upto, .. } => {
-                if !self.reservation.admits(now, self.fetching.bytes(), &self.state) {
-                    return Some(Event::AppendRefused);
-                }
-                let (event, outcome) = self.fetching.append(now, upto, &mut self.state.log, out);
-                if let Err(failed) = outcome {
-                    self.give_up(failed, out);
-                }
-                self.report_prefix(now, out);
-                return Some(event);
-            }
+            Effect::Append { upto, .. } => return Some(self.append_fetched(now, upto, out)),
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
             Effect::Skip { .. } if self.waits_for_store(now) => return Some(Event::AppendRefused),
             Effect::Skip { tail, epoch_markers } => {
@@ -131,7 +106,7 @@ impl Replica {
             Effect::HighWatermark(high_watermark) => {
                 self.state.log.set_high_watermark(high_watermark);
                 // The only voter saves this write until another broker appears.
-                if !self.state.is_alone() && self.is_commit_worth_noting(now, high_watermark) {
+                if !self.state.is_alone() && self.is_commit_note_due(now, high_watermark) {
                     self.state.log.note_committed();
                 }
             }
@@ -162,7 +137,7 @@ impl Replica {
     }
 
     /// A message of another replica has arrived.
-    pub(super) fn receive(&mut self, now: Now, mut envelope: Envelope, records: Bytes, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn receive(&mut self, now: Now, envelope: Envelope, records: Bytes, out: &mut Vec<ReplicaEffect>) {
         let is_running = self.state.lifecycle.is_running();
         if !is_running || !self.state.raft.is_taking_part() {
             serving::refuse_fetch(&envelope, out);
@@ -175,30 +150,14 @@ impl Replica {
             // deleted, so it must not vote or acknowledge.
             return;
         }
-        let is_lost = match &mut envelope.message {
-            Message::Memory(report) => {
-                let report = *report;
-                return self.receive_memory_report(now, envelope.from.key, report, out);
-            }
-            Message::Repair(request) => {
-                let request = *request;
-                return self.integrity.read_for_repair(&envelope, request, &self.state, out);
-            }
+        match envelope.message {
+            Message::Memory(report) => self.receive_memory_report(now, envelope.from.key, report, out),
+            Message::Repair(request) => self.integrity.read_for_repair(&envelope, request, &self.state, out),
             Message::RepairResponse(response) => {
-                let response = *response;
-                return self.integrity.borrowed(now, &envelope, response, records, &mut self.state);
+                self.integrity.borrowed(now, &envelope, response, records, &mut self.state);
             }
-            Message::FetchResponse(response) => {
-                self.reservation.note_response(response, &self.state);
-                !self.fetching.take_records(response, records.clone(), &mut self.state, out)
-            }
-            _ => false,
-        };
-        if is_lost {
-            return self.fetching.hold(envelope, records);
+            _ => self.receive_for_consensus(now, envelope, records, out),
         }
-        self.deliver(now, Event::Receive(envelope), out);
-        self.fetching.received();
     }
 
     /// Publishes how far the log is compacted. Also tells Raft that, and whether the log is corrupt.
@@ -210,19 +169,19 @@ impl Replica {
         let is_corrupt = self.integrity.is_corrupt();
         self.state.view.set_compaction(self.state.log.stored().config().compaction.is_some(), compacted.removals);
         if compacted != self.state.raft.compacted() {
-            self.deliver_session(now, Event::Compacted(compacted), out);
+            self.deliver_from_start(now, Event::Compacted(compacted), out);
         }
         if is_corrupt != self.state.raft.is_corrupt() {
-            self.deliver_session(now, Event::Corrupt(is_corrupt), out);
+            self.deliver_from_start(now, Event::Corrupt(is_corrupt), out);
         }
         self.report_prefix(now, out);
     }
 
     /// Tells Raft whether the log is a partial copy that may resume. Raft must know that before it fetches again.
-    fn report_prefix(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn report_prefix(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let prefix = self.state.log.prefix();
         if prefix != self.state.raft.prefix() {
-            self.deliver_session(now, Event::Prefix(prefix), out);
+            self.deliver_from_start(now, Event::Prefix(prefix), out);
         }
     }
 

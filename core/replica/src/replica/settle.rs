@@ -34,7 +34,7 @@ impl Replica {
         }
         self.poll_tasks(now, Turn::Elect, out);
         self.state.log.retry_set_aside(now, out);
-        while let Some(response) = self.serving.take_crowded(now, &self.state) {
+        while let Some(response) = self.serving.take_due(now, &self.state) {
             if let Some(served) = self.serving.serve(now, response, &self.state, &mut self.integrity, out) {
                 self.deliver(now, served, out);
             }
