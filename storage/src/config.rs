@@ -199,6 +199,11 @@ impl LogConfig {
     /// its segments at the same point as in Kafka.
     const INDEX_ENTRY: u64 = 8;
 
+    /// Whether the log's owner may keep records that have expired.
+    pub(crate) const fn may_keep_expired(&self) -> bool {
+        self.queues.is_some()
+    }
+
     /// Whether the log is that of a key-value store, whose offsets are revisions and tokens.
     #[must_use]
     pub fn is_store(&self) -> bool {

@@ -6,7 +6,7 @@
 //! The log first compares the sequence with the producer's last five batches. A repeated batch is not written, and its
 //! answer waits for the first append.
 
-mod mirror;
+mod at_offsets;
 
 use std::ops::Range;
 

@@ -97,8 +97,8 @@ impl Log {
         let segments = self.segments();
         let certain = self.certain(now.wall);
         let (deleted, surplus) = self.count_deleted(&segments, certain, high_watermark);
-        // A queue may keep expired segments, and each check would then add a small one.
-        let may_stay = self.config.queues.is_some();
+        // If expired segments stay, each check would add a small one.
+        let may_stay = self.config.may_keep_expired();
         if deleted == segments.len() && (deleted == 1 || !may_stay) {
             self.seal(now);
         }

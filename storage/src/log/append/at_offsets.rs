@@ -1,4 +1,4 @@
-//! Appends the batches of another cluster's log at their own offsets (rules E2, E3).
+//! A leader appends batches that keep their own offsets, and fillers for the gaps between them.
 
 use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN};
 use millrace_types::{LeaderEpoch, Now, Offset};
