@@ -63,7 +63,10 @@ impl SegmentLock {
     pub(crate) fn drop_below(&self, published: &PublishedLog, poison: &Poison, start: Offset) -> Segments {
         // A swap gives the name of its first old segment to a file that also holds later offsets. Removing that
         // name would lose them, so wait until the list of segments shows the outcome.
-        let Some(_held) = self.0.changing.try_lock().filter(|_| !poison.is_set()) else { return Vec::new() };
+        let Some(_held) = self.0.changing.try_lock() else { return Vec::new() };
+        if poison.is_set() {
+            return Vec::new();
+        }
         let segments = published.segments.load_full();
         let below = segments.iter().take(segments.len() - 1).take_while(|segment| segment.next() <= start).count();
         let (dropped, kept) = segments.split_at(below);

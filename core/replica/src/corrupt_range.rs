@@ -235,7 +235,9 @@ impl CorruptRangeRepair {
     pub(crate) fn repair_data(&mut self, now: Instant, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {
         let Some((to, RepairRequest { token, from, .. })) = self.missing.borrowers.pop_front() else { return };
         if token == TOKEN && !records.is_empty() {
-            self.missing.hopeless_since.iter_mut().for_each(|since| *since = now);
+            if let Some(since) = &mut self.missing.hopeless_since {
+                *since = now;
+            }
         }
         let message = Message::RepairResponse(RepairResponse { token, from, compacted: state.log.compacted() });
         out.push(ReplicaEffect::Send { to, message, records, catch_up: false });

@@ -85,7 +85,7 @@ impl Eligibility {
 
     /// The time at which the next timer is needed.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
-        let retried = retries_end(state).filter(|_| self.awaits_retries).unwrap_or(Instant::NEVER);
+        let retried = if self.awaits_retries { retries_end(state).unwrap_or(Instant::NEVER) } else { Instant::NEVER };
         let last_resort = match self.alone_since {
             Some((false, since)) if self.yields => since.after(LAST_RESORT_DELAY),
             _ => Instant::NEVER,

@@ -160,7 +160,8 @@ impl Force {
 fn eligible(present: &Configuration, me: ReplicaKey, target: &TargetVoters) -> Vec<Voter> {
     let is_data = |voter: &&Voter| voter.role == VoterRole::Data;
     let may_join = target.is_source_lost && !present.is_data_voter(me);
-    let joining: Vec<Voter> = target.voters.iter().filter(is_data).filter(|_| may_join).copied().collect();
+    let joining: Vec<Voter> =
+        if may_join { target.voters.iter().filter(is_data).copied().collect() } else { Vec::new() };
     let is_other = |voter: &&Voter| joining.iter().all(|one| one.key.broker != voter.key.broker);
     present.voters.iter().filter(is_data).filter(is_other).chain(&joining).copied().collect()
 }

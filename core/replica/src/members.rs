@@ -200,7 +200,9 @@ impl Members {
             return Step::Take(Change::RemoveLearner(stray));
         }
         let displaced = self.data().find(|voter| members.is_witness(voter.key));
-        if let Some(becomes) = displaced.filter(|_| can_spare_witness(known)) {
+        if let Some(becomes) = displaced
+            && can_spare_witness(known)
+        {
             // The target turns the witness (a voter without records) into a data replica. That replica starts with an
             // empty log and must catch up as a learner, so remove the witness from the voters first.
             return Step::Take(Change::RemoveVoter(becomes.key));
@@ -220,9 +222,9 @@ impl Members {
             // unreachable: the witness is then needed for a majority, so a data replica goes first.
             let witness = leaving.iter().find(|voter| voter.role == VoterRole::Witness);
             let last_two = members.data_voters().count() == 2 && members.data_voters().all(is_reachable);
-            return match witness.filter(|_| last_two) {
-                Some(witness) => Step::Take(Change::RemoveVoter(witness.key)),
-                None => self.remove_one(leaving_data().collect(), known),
+            return match witness {
+                Some(witness) if last_two => Step::Take(Change::RemoveVoter(witness.key)),
+                _ => self.remove_one(leaving_data().collect(), known),
             };
         }
         let missing = || self.data().filter(|voter| !members.is_data_voter(voter.key)).map(|voter| voter.key);
@@ -230,7 +232,7 @@ impl Members {
         // may be added beside them.
         if !members.learners.iter().any(|key| is_reachable(*key)) {
             let absent = || missing().filter(|key| !members.is_member(*key));
-            let first = || absent().next().filter(|_| members.learners.is_empty());
+            let first = || if members.learners.is_empty() { absent().next() } else { None };
             if let Some(next) = absent().find(|key| is_reachable(*key)).or_else(first) {
                 return Step::Take(Change::AddLearner(next));
             }
@@ -260,7 +262,7 @@ impl Members {
     /// removed.
     #[mutation(TwoWitnesses => self.missing_witness(members))]
     fn next_witness(&self, members: &Configuration, leaving: &[Voter]) -> Option<Voter> {
-        self.missing_witness(members).filter(|_| leaving.is_empty())
+        if leaving.is_empty() { self.missing_witness(members) } else { None }
     }
 
     fn missing_witness(&self, members: &Configuration) -> Option<Voter> {
@@ -283,9 +285,9 @@ impl Members {
     /// removed after the promotion. Removing it first could leave only two voters, and two voters lose their majority
     /// if one disk fails.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &MemberView<'_>) -> Change {
-        match self.goes_before(key, leaving, known).filter(|_| can_spare_voter(known)) {
-            Some(voter) => Change::RemoveVoter(voter.key),
-            None => Change::AddVoter(Voter { key, role: VoterRole::Data }),
+        match self.goes_before(key, leaving, known) {
+            Some(voter) if can_spare_voter(known) => Change::RemoveVoter(voter.key),
+            _ => Change::AddVoter(Voter { key, role: VoterRole::Data }),
         }
     }
 
@@ -297,7 +299,7 @@ impl Members {
         };
         let is_whole = known.members.data_voters().count() >= self.data().count();
         let own = leaving.iter().find(|voter| voter.key.broker == key.broker && voter.key != known.me);
-        own.or_else(|| leaving.iter().find(is_lost).filter(|_| is_whole)).copied()
+        if own.is_none() && is_whole { leaving.iter().find(is_lost).copied() } else { own.copied() }
     }
 
     /// Returns the step that removes one of the `leaving` voters, preferring an unreachable voter. If only the leader

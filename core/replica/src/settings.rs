@@ -60,10 +60,10 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
             TopicTimestamps::CreateTime => TimestampType::CreateTime,
             TopicTimestamps::LogAppendTime => TimestampType::LogAppendTime,
         },
-        initial_segment_bytes: u64::try_from(config.get(LOG_SEGMENT_INITIAL_BYTES))
-            .ok()
-            .filter(|_| !topic.preallocate)
-            .map_or(segment_bytes, |first| first.min(segment_bytes)),
+        initial_segment_bytes: match u64::try_from(config.get(LOG_SEGMENT_INITIAL_BYTES)) {
+            Ok(first) if !topic.preallocate => first.min(segment_bytes),
+            _ => segment_bytes,
+        },
         file_delete_delay_ms: topic.file_delete_delay_ms,
         // Expiry goes by the clients' timestamps, and the retry of a forgotten producer would be refused (rule C2).
         producer_expiration_ms: if topic.conditional_bytes.is_some() {

@@ -331,7 +331,7 @@ impl PartitionView {
     /// The state of the uploads, if this replica leads a partition with tiered storage.
     #[must_use]
     pub fn tier_status(&self) -> Option<Arc<TierStatus>> {
-        self.tier_status.load_full().filter(|_| self.leader_epoch().is_some())
+        if self.leader_epoch().is_some() { self.tier_status.load_full() } else { None }
     }
 
     /// Publishes the state of the uploads.
@@ -344,7 +344,7 @@ impl PartitionView {
     /// The reason and the remedy, if this replica leads and refuses producers because a queue is full.
     #[must_use]
     pub fn queue_refusal(&self) -> Option<Arc<String>> {
-        self.queue_refusal.load_full().filter(|_| self.leader_epoch().is_some())
+        if self.leader_epoch().is_some() { self.queue_refusal.load_full() } else { None }
     }
 
     pub(crate) fn set_queue_refusal(&self, text: Option<String>) {
@@ -413,7 +413,9 @@ impl PartitionView {
 
     fn changed(&self) {
         self.changes.fetch_add(1, Ordering::AcqRel);
-        self.generation.get().into_iter().for_each(Generation::advance);
+        if let Some(generation) = self.generation.get() {
+            generation.advance();
+        }
     }
 
     /// Publishes whether this leader may report its latest offset to clients; see [`Self::reports_latest`].

@@ -81,7 +81,8 @@ pub fn check_log(
     let was_interrupted = finish_interrupted(&home, known.compacted, known.local_start())?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.local_start())?;
-    let start_snapshot = judge_start_snapshot(disk, dir, known.local_start())?.filter(|_| known.tier.local_start > 0);
+    let start_snapshot = judge_start_snapshot(disk, dir, known.local_start())?;
+    let start_snapshot = if known.tier.local_start > 0 { start_snapshot } else { None };
     let (log, recovery) = Log::open(disk, dir, tp, config.clone(), known, now)?;
     let mut check = LogCheck {
         start: log.log_start(),

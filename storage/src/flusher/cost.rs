@@ -114,7 +114,8 @@ impl Costs {
         let higher = (self.limit..LIMITS.len()).find(matters);
         let lower = (0..self.limit).rfind(matters);
         let is_due = self.age >= if self.wins > 0 { 3 } else { self.pause };
-        self.trial = if self.tries_higher { higher.or(lower) } else { lower.or(higher) }.filter(|_| is_due);
+        let next = if self.tries_higher { higher.or(lower) } else { lower.or(higher) };
+        self.trial = if is_due { next } else { None };
         self.trial
     }
 }

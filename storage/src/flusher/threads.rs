@@ -20,7 +20,6 @@ use super::wal::{SharedWal, WalMessage};
 use crate::disk::DiskError;
 use crate::shared_journal::SharedJournal;
 use crate::wal::Wal;
-use crate::write_behind::WriteBuffers;
 
 /// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
 /// second thread can preallocate the next segment of a fast-growing log.
@@ -177,7 +176,9 @@ fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
             Err(RecvTimeoutError::Disconnected) => return,
         }
         if idle_at <= Instant::now() {
-            journal.buffers().into_iter().for_each(WriteBuffers::free_idle);
+            if let Some(buffers) = journal.buffers() {
+                buffers.free_idle();
+            }
             idle_at = Instant::now() + BUFFER_IDLE;
         }
     }

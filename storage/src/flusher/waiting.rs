@@ -38,7 +38,10 @@ impl<T> WaitingFlushes<T> {
         partition: TopicPartition,
         work: &FlushWork,
     ) -> Option<&mut (TopicPartition, FlushWork, T)> {
-        self.flushes.get_mut(*self.places.get(&partition).filter(|_| work.follows)?)
+        if !work.follows {
+            return None;
+        }
+        self.flushes.get_mut(*self.places.get(&partition)?)
     }
 
     /// The flushes, in the order of their arrival.

@@ -282,7 +282,7 @@ fn check_range(
             let next =
                 if checked.due < range.end { Cursor { position: checked.next, due: checked.due, ..end } } else { end };
             // If the segment was truncated or removed during the check, missing records are not corruption.
-            let corrupt = checked.corrupt.filter(|_| segment.life() == life);
+            let corrupt = if segment.life() == life { checked.corrupt } else { None };
             IntegrityResult::Checked { next: ScrubPosition(next), upto: checked.due, corrupt }
         }
         Err(error) => {

@@ -33,8 +33,11 @@ pub(super) fn next_intact(view: &LogView, from: Offset, upto: Offset) -> Result<
         if corrupt_end.is_none() {
             found.records = read_intact(view, next, upto);
         }
+        if !found.records.is_empty() {
+            break;
+        }
         let segment = view.segments().into_iter().rfind(|segment| segment.base() <= next && next < segment.next());
-        let Some(segment) = segment.filter(|_| found.records.is_empty()) else { break };
+        let Some(segment) = segment else { break };
         let end = corrupt_end.unwrap_or(Offset::MAX).min(segment.next());
         let (bytes, first) = match segment.load_index().and_then(|()| segment.file()) {
             Err(error) if error.is_not_found() => (Bytes::new(), next),

@@ -28,7 +28,8 @@ pub(super) fn find_intact(view: &LogView, from: Offset, upto: Offset) -> Option<
         (!is_contradicted).then(|| bytes.slice(at..at + header.size()))
     };
     let mut found = possible_batches(&bytes).filter_map(intact);
-    found.next().filter(|_| found.next().is_none())
+    let first = found.next()?;
+    found.next().is_none().then_some(first)
 }
 
 /// Whether `offset` is in a corrupt range that is repaired batch by batch. Compacted records are rebuilt instead.

@@ -276,7 +276,9 @@ impl Rebuild {
             let seen = self.open.remove(&producer_id).map(|open| open.first_offset);
             let listed = self.aborted.as_ref().and_then(|aborted| aborted.get(&offset).copied());
             let first = seen.into_iter().chain(listed).min();
-            if let Some(first_offset) = first.filter(|_| marker.outcome == TransactionOutcome::Abort) {
+            if marker.outcome == TransactionOutcome::Abort
+                && let Some(first_offset) = first
+            {
                 self.swap.add_aborted(AbortedTransaction { producer_id, first_offset, marker_offset: offset });
             }
         } else if header.is_transactional() {
@@ -337,11 +339,11 @@ fn end_transactions(
         };
         let header = walked.header;
         let payload = walk.payload(&walked).ok();
-        let is_intact = |payload: &&[u8]| header.is_checksum_valid(&[&header.to_bytes()[..], payload].concat());
-        let Some(payload) = payload.filter(is_intact).filter(|_| header.last_offset_delta >= 0) else {
+        let is_intact = |payload: &[u8]| header.is_checksum_valid(&[&header.to_bytes()[..], payload].concat());
+        let Some(payload) = payload.filter(|payload| header.last_offset_delta >= 0 && is_intact(payload)) else {
             return Ok(Some(due + 1));
         };
-        let marker = MarkerRecord::parse(payload).filter(|_| header.is_control());
+        let marker = if header.is_control() { MarkerRecord::parse(payload) } else { None };
         if let Some((marker, ended)) = marker.and_then(|marker| Some((marker, open.remove(&header.producer_id)?))) {
             let lists = |one: AbortedTransaction| one.marker_offset == due && one.first_offset <= ended.first_offset;
             if marker.outcome == TransactionOutcome::Abort && !segment.content().read().aborted().iter().any(lists) {

@@ -142,7 +142,7 @@ impl<'a> Frame<'a> {
         let head = bytes.first_chunk()?;
         let payload = bytes.get(FRAME_LEN..)?.get(..len as usize)?;
         let found = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
-        Self::of_head(head, payload).filter(|_| found == sum)
+        if found == sum { Self::of_head(head, payload) } else { None }
     }
 
     /// Finds the intact frames from the position `from` on, with their positions.
@@ -182,7 +182,10 @@ pub(super) fn corrected_frame(bytes: &[u8], generation: u64, position: u64) -> O
     let word = |head: &[u8; FRAME_LEN], at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
     let payload = |head: &[u8; FRAME_LEN]| bytes[FRAME_LEN..].get(..word(head, 8) as usize);
     let syndrome = |head: &[u8; FRAME_LEN]| {
-        let payload = payload(head).filter(|_| word(head, 0) == tag(generation))?;
+        if word(head, 0) != tag(generation) {
+            return None;
+        }
+        let payload = payload(head)?;
         Some(crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &head[8..], payload]) ^ word(head, 4))
     };
     if let Some(head) = with_one_bit_flipped(head).find(|head| syndrome(head) == Some(0)) {

@@ -239,7 +239,7 @@ impl Search {
             None => tail.first().filter(|first| first.position == end).map(|first| first.sequence),
         };
         let is_counted = (0..).zip(&snapshot).all(|(number, frame)| frame.sequence == number);
-        let mut search = Self { next: next.filter(|_| is_counted), ..Self::default() };
+        let mut search = Self { next: if is_counted { next } else { None }, ..Self::default() };
         let kept = if search.next.is_some() { &mut search.records } else { &mut search.later };
         kept.extend(snapshot.into_iter().map(|frame| frame.payload));
         for frame in tail {

@@ -135,16 +135,23 @@ impl DataDir {
         let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
         let bases: BTreeSet<Offset> = names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect();
         let open = |base| disk.open(&dir.join(file_name(base, FileKind::Log)), 0);
+        if known.suspect || known.truncating.is_some() {
+            return Ok(None);
+        }
         let mut end = None;
         // The epoch of a flushed batch is always in the write-ahead log.
         let as_flushed = RecoveryInput { flushed: Some(Offset::MAX), ..known.clone() };
-        for base in bases.range(flushed + 1..).filter(|_| !known.suspect && known.truncating.is_none()) {
+        for base in bases.range(flushed + 1..) {
             let bytes = read_around_errors(&open(*base)?, 0..u64::MAX)?;
             end = salvage(&bytes, *base, &as_flushed).last().map(|run| run.offsets.end).or(end);
         }
+        let Some(end) = end else { return Ok(None) };
         let first = bases.range(..=flushed).next_back().copied().unwrap_or(flushed);
-        bases.range(first..).filter(|_| end.is_some()).try_for_each(|base| open(*base)?.flush())?;
-        end.map(|end| disk.sync_dir(&dir).map(|()| end)).transpose()
+        for base in bases.range(first..) {
+            open(*base)?.flush()?;
+        }
+        disk.sync_dir(&dir)?;
+        Ok(Some(end))
     }
 
     /// Opens and replays the shared journal. It must be opened after `wal`, and before any log is read or removed.

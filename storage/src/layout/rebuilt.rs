@@ -174,7 +174,7 @@ impl Segments {
                 continue;
             }
             sealed.iter().flat_map(|sealed| &sealed.epochs).for_each(|(epoch, start)| found.begin(*epoch, *start));
-            if let Some(sealed) = sealed.filter(|_| !may_be_compacted) {
+            if !may_be_compacted && let Some(sealed) = sealed {
                 found.end = found.end.max(sealed.next);
                 continue;
             }
@@ -240,7 +240,10 @@ pub(super) fn rebuild(
     let noted = NotedStart::read(disk, &dir);
     // The copy of a snapshot is durable before the uploaded segments below it go.
     let is_tiered = facts.is_some_and(|facts| facts.folder.is_some());
-    let uploaded = read_start_snapshot(disk, &dir)?.filter(|_| is_tiered).map_or(0, |(offset, _)| offset);
+    let uploaded = match read_start_snapshot(disk, &dir)? {
+        Some((offset, _)) if is_tiered => offset,
+        _ => 0,
+    };
     let recorded = noted.map_or(0, |noted| noted.local_start).max(start).max(uploaded);
     let mut found = Segments::read(disk, tp, may_be_compacted, recorded)?;
     // The producers are saved at a stop, and at the end of a segment before it is removed.
@@ -265,7 +268,8 @@ pub(super) fn rebuild(
     if epoch > 0 && (configuration.is_none() || epochs.is_empty()) && is_alone {
         epoch = epoch.saturating_add(LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
     }
-    let mut records = vec![Record::Vote { tp, epoch, voted_for: known.voted_for.filter(|_| epoch == known.epoch) }];
+    let voted_for = if epoch == known.epoch { known.voted_for } else { None };
+    let mut records = vec![Record::Vote { tp, epoch, voted_for }];
     let forced = facts.and_then(|facts| facts.only_voter).and_then(|broker| configuration_for(epoch, broker, me));
     let forced =
         forced.filter(|forced| configuration.as_ref().is_none_or(|known| known.generation < forced.generation));
@@ -274,21 +278,29 @@ pub(super) fn rebuild(
         return Ok(records);
     }
     // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.
-    let lost_end = found.as_ref().filter(|_| is_alone).map_or(0, |found| found.damaged_end.max(saved_end));
+    let lost_end = match &found {
+        Some(found) if is_alone => found.damaged_end.max(saved_end),
+        _ => 0,
+    };
     // The snapshot at the local start is gone after a later skip to the tail. The leader then sends its own (B8).
     let start_of_empty = if is_alone || saved_end == start { start } else { known.log_start.unwrap_or(0) };
     let found = found.unwrap_or_else(|| Segments::empty_at(start_of_empty));
     for (epoch, start) in found.epochs_after(exact) {
         records.push(Record::Epoch { tp, epoch, start });
-        let nonce = exact.nonces.get(&epoch).filter(|_| exact.epochs.contains(&(epoch, start)));
-        records.extend(nonce.map(|nonce| Record::EpochNonce { tp, epoch, nonce: *nonce }));
+        if exact.epochs.contains(&(epoch, start))
+            && let Some(&nonce) = exact.nonces.get(&epoch)
+        {
+            records.push(Record::EpochNonce { tp, epoch, nonce });
+        }
     }
     // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
     // An only replica has nobody to ask, and after a power loss the note may lack a deletion.
     let first = if facts.is_some_and(|facts| !facts.is_alone) { found.first.min(recorded) } else { found.first };
     let deleted = noted.map(|noted| noted.log_start).filter(|start| *start <= found.end).max(known.log_start);
     records.extend(starts(tp, known, deleted.unwrap_or(0), first, facts));
-    records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
+    if may_be_compacted && let Some(state) = compaction(known, &found) {
+        records.push(Record::Compacted { tp, state });
+    }
     let upto = found.end.max(lost_end);
     records.extend((upto > 0).then_some(Record::Flushed { tp, upto }));
     Ok(records)
@@ -318,11 +330,17 @@ fn starts(
 ) -> Vec<Record> {
     let folder = facts.map_or_else(|| Some(known.tier.tiered.folder).filter(|id| *id > 0), |facts| facts.folder);
     let offset = deleted.max(if folder.is_some() { 0 } else { first });
-    let tiers = folder.filter(|_| first > offset).map(|folder| Record::Tiered {
-        tp,
-        state: TierState { tiered: Tiered { folder, offset: first }, local_start: first },
-    });
-    (offset > 0).then_some(Record::LogStart { tp, offset }).into_iter().chain(tiers).collect()
+    let mut records = Vec::new();
+    if offset > 0 {
+        records.push(Record::LogStart { tp, offset });
+    }
+    if first > offset
+        && let Some(folder) = folder
+    {
+        let state = TierState { tiered: Tiered { folder, offset: first }, local_start: first };
+        records.push(Record::Tiered { tp, state });
+    }
+    records
 }
 
 /// Assumes that each removed record was a tombstone, so that followers never miss one. The purged offset must not be

@@ -94,7 +94,9 @@ impl Log {
 
     /// Writes the notes of the start, unless the file has them.
     pub(super) fn write_start(&mut self) {
-        if let Some(start) = self.committed.start.filter(|_| self.committed.lacks_start) {
+        if self.committed.lacks_start
+            && let Some(start) = self.committed.start
+        {
             let written = self.write_to_starts(0, &start.encode());
             let Committed { lacks_start, is_too_high, .. } = &mut self.committed;
             *is_too_high = *is_too_high && written.as_ref().is_none_or(|file| file.flush().is_err());

@@ -18,9 +18,10 @@ impl Log {
     /// Seals the active segment of a compacted log if it is too old, and returns whether it did. Only sealed segments
     /// are compacted, so a topic without new appends would otherwise never lose its old values (compaction K16).
     pub fn roll_for_compaction(&mut self, now: Now) -> bool {
-        let Some(config) = self.config.compaction.filter(|_| self.active.used() > 0 && self.is_readable()) else {
+        let Some(config) = self.config.compaction else { return false };
+        if self.active.used() == 0 || !self.is_readable() {
             return false;
-        };
+        }
         let opened_at = self.active.opened_at();
         let first = self.active.content().read().first_timestamp().filter(|first| *first >= 0).unwrap_or(opened_at);
         let is_old = now.wall.saturating_sub(first) > config.max_lag_ms
@@ -117,7 +118,7 @@ impl Log {
     /// The record that the log is flushed up to `upto`. After a failed flush, recovery truncates the log to the flushed
     /// offset in the WAL. That offset can lag, and a filler that spans it would be taken for corruption.
     fn flushed_record(&self, upto: Offset) -> Option<wal::Record> {
-        Some(wal::Record::Flushed { tp: self.partition, upto }).filter(|_| upto <= self.flushed_offset())
+        (upto <= self.flushed_offset()).then_some(wal::Record::Flushed { tp: self.partition, upto })
     }
 }
 

@@ -82,8 +82,11 @@ impl SnapshotTurn {
     /// is no error, because a full disk must still drop its uploaded segments.
     pub(super) fn copy(&self, home: &SegmentDirectory, offset: Option<Offset>) {
         let generation = self.0.generation.lock();
+        if *generation != self.1 {
+            return;
+        }
         let failed = *self.0.uncopied.lock();
-        let Some(offset) = offset.or(failed).filter(|_| *generation == self.1) else { return };
+        let Some(offset) = offset.or(failed) else { return };
         let kept = unless_deleted(home, keep_start_snapshot(home, offset));
         if let (Err(error), None) = (&kept, failed) {
             tracing::warn!(%error, "cannot copy the producer snapshot at the local start; will retry");

@@ -248,8 +248,10 @@ impl Log {
         Some(move || {
             let written = point.as_ref().map_or(Ok(false), |point| point.write(&home, &turn, &saved, &obsolete));
             let lacks_producers = has_producers && !matches!(written, Ok(true));
-            let producers = point.map(|point| point.producers).or(lone).filter(|_| lacks_producers);
-            let fallback = producers.map_or(Ok(()), |producers| turn.write(&home, end, &producers));
+            let fallback = match point.map(|point| point.producers).or(lone) {
+                Some(producers) if lacks_producers => turn.write(&home, end, &producers),
+                _ => Ok(()),
+            };
             // A deletion of the log removes its files at any moment.
             if let Err(error) = written.and(fallback)
                 && !error.is_not_found()

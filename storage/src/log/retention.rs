@@ -104,8 +104,12 @@ impl Log {
         }
         let first = segments.get(deleted);
         let whole = (deleted > 0).then(|| first.map_or_else(|| self.log_end(), |segment| segment.base()));
-        let inside = first.filter(|_| self.is_disk_full() && high_watermark > self.log_start());
-        let inside = inside.and_then(|first| self.start_inside(first, surplus, certain, &mut maintenance.jobs));
+        let inside = match first {
+            Some(first) if self.is_disk_full() && high_watermark > self.log_start() => {
+                self.start_inside(first, surplus, certain, &mut maintenance.jobs)
+            }
+            _ => None,
+        };
         if let Some(start) = whole.max(inside.map(|start| start.min(high_watermark))) {
             if start > self.log_start() {
                 maintenance.start = Some((start, wal::Record::LogStart { tp: self.partition, offset: start }));

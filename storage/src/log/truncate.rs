@@ -203,7 +203,8 @@ impl Log {
         let later = kept.split_off(keeps);
         // A sealed segment that ends at `to` stays as it is, corrupt or not.
         let sealed = kept.last().filter(|last| last.is_sealed() && last.next() == to).cloned();
-        for segment in later.iter().chain(kept.last().filter(|_| sealed.is_none())) {
+        let shortened = if sealed.is_none() { kept.last() } else { None };
+        for segment in later.iter().chain(shortened) {
             SegmentLock::take_back(segment);
             segment.keep_len(segment.used());
         }
@@ -351,7 +352,7 @@ impl TruncationJob {
             let mut older = list_snapshots(&self.home)?.into_iter().filter(|offset| *offset < to);
             older.try_for_each(|offset| remove_snapshot(&self.home, offset))?;
         }
-        let last = self.kept.last().filter(|_| !self.has_new_segment);
+        let last = if self.has_new_segment { None } else { self.kept.last() };
         if let Some(last) = last {
             last.load_all_aborted()?;
         }

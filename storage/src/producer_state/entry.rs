@@ -62,7 +62,9 @@ impl Entry {
         let epoch = header.producer_epoch;
         let sequences = (header.base_sequence, header.last_sequence());
         let same = |batch: &&Batch| (batch.first_sequence, batch.last_sequence) == sequences;
-        if let Some(batch) = self.window.iter().find(same).filter(|_| epoch == self.epoch) {
+        if epoch == self.epoch
+            && let Some(batch) = self.window.iter().find(same)
+        {
             let Batch { base_offset, last_offset, timestamp, .. } = *batch;
             return Ok(Sequence::Duplicate { base_offset, last_offset, timestamp });
         }

@@ -73,7 +73,7 @@ impl ProducerState {
         token: Option<VerificationToken>,
         max_open: usize,
     ) -> Result<Sequence, AppendError> {
-        let entry = self.entries.get(&header.producer_id).filter(|_| header.has_producer());
+        let entry = if header.has_producer() { self.entries.get(&header.producer_id) } else { None };
         if let Some(duplicate @ Sequence::Duplicate { .. }) =
             entry.map(|entry| entry.check_epoch(header)).transpose()?
         {

@@ -162,8 +162,10 @@ fn is_repeated(entry: &Entry, marker: &Marker) -> bool {
 fn is_of_earlier_transaction(entry: &Entry, marker: &Marker, precedes_restore: impl FnOnce(Offset) -> bool) -> bool {
     let epochs_since = i64::from(marker.coordinator_epoch) - i64::from(entry.coordinator_epoch);
     let is_older = epochs_since > 0 && marker.decided_at.is_some() && marker.decided_at <= entry.decided_at;
-    let open = entry.transaction_start.filter(|_| is_older && marker.producer.epoch == entry.epoch);
-    open.is_some_and(|start| epochs_since < SKIPPED_EPOCHS || precedes_restore(start))
+    if !is_older || marker.producer.epoch != entry.epoch {
+        return false;
+    }
+    entry.transaction_start.is_some_and(|start| epochs_since < SKIPPED_EPOCHS || precedes_restore(start))
 }
 
 /// Whether the marker belongs to a transaction from before the producer's current epoch. With KIP-890, a marker has the

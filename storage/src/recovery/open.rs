@@ -353,7 +353,10 @@ impl OpeningLog<'_> {
     /// flushed offset can lag, so that record may have been acknowledged.
     fn hides_start(&self, start: Offset) -> Result<bool, DiskError> {
         let is_short = self.corruption.is_none() && self.next < start.min(self.flushed());
-        let Some(last) = self.segments.last().filter(|_| is_short) else { return Ok(false) };
+        if !is_short {
+            return Ok(false);
+        }
+        let Some(last) = self.segments.last() else { return Ok(false) };
         let rest = read_around_errors(&last.file()?, last.used()..u64::MAX)?;
         Ok(salvage(&rest, self.next, self.known).iter().any(|run| run.offsets.contains(&start)))
     }
@@ -418,7 +421,8 @@ impl OpeningLog<'_> {
             None => rebuild(self.home, &self.segments, end, limits, &snapshots, markers_from)?,
         };
         let suffix_lost = self.lacks_acknowledged();
-        let truncated = self.tail.as_ref().filter(|_| self.corruption.is_none()).map(|tail| TruncatedTail {
+        let torn_tail = if self.corruption.is_none() { self.tail.as_ref() } else { None };
+        let truncated = torn_tail.map(|tail| TruncatedTail {
             to: end,
             epoch: latest,
             bytes: tail.bad.extent,

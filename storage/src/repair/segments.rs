@@ -245,8 +245,11 @@ impl Planner<'_> {
     }
 
     fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        if Some(offset) < self.known.log_start {
+            return self.epoch;
+        }
         let known = self.known.epochs.iter().rfind(|(_, start)| *start <= offset);
-        known.filter(|_| Some(offset) >= self.known.log_start).map_or(self.epoch, |(epoch, _)| *epoch)
+        known.map_or(self.epoch, |(epoch, _)| *epoch)
     }
 }
 

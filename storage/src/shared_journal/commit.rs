@@ -85,14 +85,17 @@ impl Inner {
         let mut current = self.current.lock();
         let ActiveFile { file, is_broken, refused, pause, buffer } = &mut *current;
         *pause = pause.saturating_sub(1);
-        let mut file = file.as_mut().filter(|_| !*is_broken);
+        let mut file = if *is_broken { None } else { file.as_mut() };
         let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);
         *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
         // Writes that are under way together share one commit of the filesystem's journal, and overlap with the entries'.
         if own.len() + usize::from(!buffer.is_empty()) > 1 {
             own.iter().flat_map(|(_, work)| &work.files).for_each(|file| file.write_back(0..file.len()));
         }
-        let committed = file.filter(|_| !buffer.is_empty()).map_or(Ok(()), |file| file.commit(buffer));
+        let committed = match file {
+            Some(file) if !buffer.is_empty() => file.commit(buffer),
+            _ => Ok(()),
+        };
         self.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         buffer.clear();
         buffer.shrink_to(KEPT_BUFFER);

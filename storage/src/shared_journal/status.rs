@@ -20,7 +20,9 @@ impl SharedJournal {
     }
 
     pub(crate) fn set_max_entry(&self, bytes: usize) {
-        self.0.iter().for_each(|inner| inner.max_entry.store(bytes, Ordering::Relaxed));
+        if let Some(inner) = &self.0 {
+            inner.max_entry.store(bytes, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn buffers(&self) -> Option<&WriteBuffers> {

@@ -110,7 +110,10 @@ impl Note {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (covered, crc) = bytes.split_last_chunk()?;
-        let body = covered.strip_prefix(&MAGIC).filter(|_| crc32c(covered) == u32::from_be_bytes(*crc))?;
+        if crc32c(covered) != u32::from_be_bytes(*crc) {
+            return None;
+        }
+        let body = covered.strip_prefix(&MAGIC)?;
         let mut from = Reader::<BigEndian>::new(body);
         let (id, (start, end)) = from.get("head").ok()?;
         Some(Self { id, offsets: start..end, bases: std::iter::from_fn(|| from.get("base").ok()).collect() })

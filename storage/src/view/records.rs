@@ -144,7 +144,7 @@ impl LogView {
             // kafka-go goes back to offset 1 after a response without any record. So the consumer waits if records are
             // known to follow. Otherwise it needs one empty batch in order to move on.
             let is_early = slice.next >= upto && upto < compared;
-            let last = Walk::new(bytes).last().filter(|_| !is_early);
+            let last = if is_early { None } else { Walk::new(bytes).last() };
             let (from, first) = last.map_or((bytes.len(), next), |last| (last.position, last.header.base_offset));
             return Slice { bytes: bytes.slice(from..), first, is_older: slice.is_older && !is_early, ..slice };
         }

@@ -155,6 +155,8 @@ impl LogView {
 
     /// Makes the log's owner look at the log.
     pub(super) fn wake_owner(&self) {
-        self.published.suspect.wake.get().into_iter().for_each(|wake| wake());
+        if let Some(wake) = self.published.suspect.wake.get() {
+            wake();
+        }
     }
 }

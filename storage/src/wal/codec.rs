@@ -195,10 +195,10 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
             None if kind >= OPTIONAL => {}
             None => return Err(DecodeError::UnknownKind(kind)),
             Some(name) if version != VERSION => return Err(DecodeError::UnknownVersion { kind: name, version }),
-            Some(name) => {
-                let record = Record::get_body(kind, &mut body, name).ok().filter(|_| body.rest().is_empty());
-                records.push(record.ok_or(DecodeError::Malformed(name))?);
-            }
+            Some(name) => match Record::get_body(kind, &mut body, name) {
+                Ok(record) if body.rest().is_empty() => records.push(record),
+                _ => return Err(DecodeError::Malformed(name)),
+            },
         }
     }
     Ok(records)

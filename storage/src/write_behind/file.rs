@@ -106,7 +106,10 @@ impl BufferedFile {
         let held = self.buffer.upgradable_read();
         let end = pos + size as u64;
         self.is_appended.store(true, Ordering::Relaxed);
-        if let Some(pushed) = held.as_ref().filter(|_| end <= self.len()).and_then(|it| it.push(pos, parts, size)) {
+        if let Some(buffer) = held.as_ref()
+            && end <= self.len()
+            && let Some(pushed) = buffer.push(pos, parts, size)
+        {
             return Ok(Some(pushed));
         }
         if end > self.len() || held.as_ref().is_some_and(|buffer| buffer.end() != pos) {

@@ -127,7 +127,7 @@ impl IntegrityTasks {
         corrupt: Option<CorruptRange>,
         state: &mut State,
     ) {
-        let corrupt = corrupt.filter(|_| state.lifecycle.phase() == Phase::Running);
+        let corrupt = if state.lifecycle.phase() == Phase::Running { corrupt } else { None };
         if self.checking.take() == Some(CheckPurpose::Suspicious) {
             return self.suspicious_checked(now, next, upto, corrupt.as_ref(), state.log.stored());
         }
@@ -175,7 +175,9 @@ impl IntegrityTasks {
         if let Some(planned) = self.repairs.iter().find(|repair| repair.overlaps(corrupt)) {
             // An earlier check has found the range too, and the end of this one may have made it readable.
             log.quarantine(planned.corrupt().from..planned.corrupt().to.min(log.log_end()));
-            counted_since.iter().for_each(|_| log.integrity().given_up(cause));
+            if counted_since.is_some() {
+                log.integrity().given_up(cause);
+            }
             return;
         }
         if log.is_active(corrupt) {

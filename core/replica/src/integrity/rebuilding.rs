@@ -169,7 +169,9 @@ impl RebuildState {
     ) -> Option<IntegrityJob> {
         match &mut self.stage {
             Stage::Write(records) => {
-                self.search.iter_mut().for_each(|search| *search = Search::default());
+                if let Some(search) = &mut self.search {
+                    *search = Search::default();
+                }
                 Some(IntegrityJob::rebuild(self.files.take()?, records.take()))
             }
             Stage::Borrow => {

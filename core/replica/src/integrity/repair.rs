@@ -359,8 +359,10 @@ impl IntegrityTasks {
         records: Bytes,
         state: &mut State,
     ) {
-        let is_mine = envelope.to == state.raft.me().key && state.lifecycle.phase() == Phase::Running;
-        let Some(repair) = self.repairs.front_mut().filter(|_| is_mine) else { return };
+        if envelope.to != state.raft.me().key || state.lifecycle.phase() != Phase::Running {
+            return;
+        }
+        let Some(repair) = self.repairs.front_mut() else { return };
         if repair.asked.is_none_or(|(token, _)| token != response.token) || response.from != repair.wanted().start {
             return;
         }

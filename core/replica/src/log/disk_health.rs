@@ -173,7 +173,8 @@ impl LogWriter {
     pub(crate) fn watch_disk(&mut self, now: Now) {
         let now = now.instant;
         let partition = self.log.partition();
-        let flush = self.flushing.running().filter(|_| self.log.config().flush_messages <= 1);
+        let acks_wait_for_flush = self.log.config().flush_messages <= 1;
+        let flush = if acks_wait_for_flush { self.flushing.running() } else { None };
         self.health.flush.note(now, flush);
         self.health.write.note(now, self.writes.oldest());
         let hangs = self.health.is_overdue(now);

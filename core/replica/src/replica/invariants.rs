@@ -87,7 +87,7 @@ impl State {
 
     /// Returns the violation that the consensus or a truncation has reported since `before`.
     pub(super) fn reported_violation(&self, before: &StateBefore) -> Option<InvariantViolation> {
-        self.raft.violation().or_else(|| self.view.violation()).filter(|_| !before.has_violation)
+        if before.has_violation { None } else { self.raft.violation().or_else(|| self.view.violation()) }
     }
 
     /// Returns the violation in the step since `before`.

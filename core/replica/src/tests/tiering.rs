@@ -94,8 +94,10 @@ fn a_restored_leader_passes_a_forgotten_claim_but_no_takeover() {
     {
         let mut stage = Stage::new(config(settings()));
         stage.store.objects.insert(place().manifest(millrace_tier::Name { epoch, counter: 0 }), "".into());
-        for node in stage.cluster.nodes.iter().filter(|_| is_restored) {
-            node.storage.store.allow_passing_claims();
+        if is_restored {
+            for node in &stage.cluster.nodes {
+                node.storage.store.allow_passing_claims();
+            }
         }
         stage.write("first", 3);
         stage.settle();

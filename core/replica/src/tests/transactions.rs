@@ -121,7 +121,7 @@ pub(super) const fn delete(before: Offset) -> PartitionOp {
 /// Returns the last stable offset if the replica `at` would give it to a client now.
 fn reported(cluster: &Cluster, at: usize) -> Option<Offset> {
     let view = cluster.view(at);
-    view.log.known_last_stable_offset().filter(|_| view.leader_epoch().is_some() && view.reports_latest())
+    if view.leader_epoch().is_some() && view.reports_latest() { view.log.known_last_stable_offset() } else { None }
 }
 
 /// Returns the first last stable offset that the replica `at` reports.

@@ -109,7 +109,7 @@ impl Witness {
         let mut effects = Vec::new();
         self.raft.step(now.instant, event, &mut effects);
         let write = |effect: &Effect| if let Effect::Write { token, .. } = effect { Some(*token) } else { None };
-        let early: Vec<u64> = effects.iter().filter_map(write).filter(|_| counts_at_once()).collect();
+        let early: Vec<u64> = if counts_at_once() { effects.iter().filter_map(write).collect() } else { Vec::new() };
         for effect in effects {
             self.carry_out(effect, out);
         }
@@ -295,7 +295,7 @@ impl Core for Witness {
             | ReplicaEvent::Stop => {}
         }
         self.settle(now, out);
-        if let Some(violation) = self.raft.violation().filter(|_| !has_violation) {
+        if !has_violation && let Some(violation) = self.raft.violation() {
             tracing::error!(partition = %self.partition, %violation, "an invariant is violated; the witness stops until the process restarts");
             self.fail();
             out.push(ReplicaEffect::Violated(violation));

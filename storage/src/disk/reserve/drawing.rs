@@ -131,7 +131,10 @@ impl Reserve {
             let result = attempt();
             let pieces = || self.held().filter(|piece| piece.serves(user) && !piece.is_page());
             let piece = pieces().find(|piece| piece.len() >= bytes).or_else(|| pieces().last());
-            let Some(piece) = piece.filter(|_| is_full(&result) && self.fits(user, bytes)) else { return result };
+            let Some(piece) = piece else { return result };
+            if !is_full(&result) || !self.fits(user, bytes) {
+                return result;
+            }
             self.close();
             self.disk.remove_if_there(&piece.path())?;
             self.held.fetch_and(!piece.bit(), SeqCst);

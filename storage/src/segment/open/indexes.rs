@@ -39,7 +39,11 @@ impl Indexes {
             self.by_spacing.insert((spacing, address), (Arc::downgrade(segment), bytes));
             self.bytes += bytes;
         }
-        self.by_spacing.values().next().filter(|_| self.bytes > limit)?.0.upgrade()
+        if self.bytes <= limit {
+            return None;
+        }
+        let (densest, _) = self.by_spacing.values().next()?;
+        densest.upgrade()
     }
 }
 
@@ -65,7 +69,11 @@ impl Segment {
         while let Some(segment) = densest.take() {
             // The holder of this lock may wait for the disk. The next call makes the room then.
             let Some(mut content) = segment.content.try_write() else { return };
-            content.index_mut().filter(|index| index.memory() > SMALL).into_iter().for_each(Index::halve);
+            if let Some(index) = content.index_mut()
+                && index.memory() > SMALL
+            {
+                index.halve();
+            }
             densest = indexes.lock().count(&segment, &content);
         }
     }

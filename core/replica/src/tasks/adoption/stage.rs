@@ -70,7 +70,7 @@ impl Progress {
 }
 
 /// The cut holds even if this broker's metadata lack the order to promote.
-#[mutation(PromoteByMetadata => raft.configuration().cut.filter(|_| _origin == Origin::Promoted))]
+#[mutation(PromoteByMetadata => if _origin == Origin::Promoted { raft.configuration().cut } else { None })]
 fn known_cut(_origin: Origin, raft: &Raft) -> Option<Offset> {
     raft.configuration().cut
 }

@@ -40,7 +40,7 @@ impl Cluster {
         let is_timer = timer.is_some_and(|(due, _)| queued.is_none_or(|queued| due < queued));
         let Some(due) = (if is_timer { timer.map(|(due, _)| due) } else { queued }) else { return false };
         self.pass_to(due.max(self.now.instant));
-        if let Some((_, at)) = timer.filter(|_| is_timer) {
+        if is_timer && let Some((_, at)) = timer {
             self.nodes[at].timer = Instant::NEVER;
             self.step(at, ReplicaEvent::Timer);
         } else if let Some((_, happening)) = self.queue.pop_first() {

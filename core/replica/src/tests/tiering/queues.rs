@@ -16,7 +16,8 @@ use crate::{ReplicaEvent, UnfinishedJobs};
 fn with_queues(is_tiered: bool, max_bytes: u64) -> LogConfig {
     let queues = QueueConfig { names: vec!["a".into(), "b".into()], max_bytes };
     let base = config(settings());
-    LogConfig { queues: Some(Arc::new(queues)), tier: base.tier.clone().filter(|_| is_tiered), ..base }
+    let tier = if is_tiered { base.tier.clone() } else { None };
+    LogConfig { queues: Some(Arc::new(queues)), tier, ..base }
 }
 
 fn finish(stage: &mut Stage, queue: &'static str, start: Offset) {
