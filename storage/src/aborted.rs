@@ -123,7 +123,9 @@ impl AbortedList {
         let lowest_first = unfinished.map_or(first_offset, |block| block.lowest_first.min(first_offset));
         self.blocks.push(Block { lowest_first, last_marker: marker_offset });
         self.longest = self.longest.max(marker_offset.saturating_sub(first_offset).saturating_add(1));
-        [producer_id, first_offset, marker_offset].into_iter().for_each(|field| self.owned.put_i64(field));
+        for field in [producer_id, first_offset, marker_offset] {
+            self.owned.put_i64(field);
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = AbortedTransaction> + '_ {
@@ -218,7 +220,9 @@ impl Eq for AbortedList {}
 impl FromIterator<AbortedTransaction> for AbortedList {
     fn from_iter<I: IntoIterator<Item = AbortedTransaction>>(transactions: I) -> Self {
         let mut list = Self::default();
-        transactions.into_iter().for_each(|transaction| list.push(transaction));
+        for transaction in transactions {
+            list.push(transaction);
+        }
         list
     }
 }

@@ -152,7 +152,9 @@ impl JournalEntry {
     fn join(mut self, next: Self) -> Option<Self> {
         let is_next = (next.base, next.position) == (self.base, self.position + self.bytes.len as u64);
         self.bytes.len += next.bytes.len;
-        next.bytes.each.into_iter().for_each(|piece| self.bytes.push(piece));
+        for piece in next.bytes.each {
+            self.bytes.push(piece);
+        }
         (is_next && self.bytes.len <= self.most).then_some(self)
     }
 }

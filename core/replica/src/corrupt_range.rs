@@ -234,10 +234,11 @@ impl CorruptRangeRepair {
     /// waits longer.
     pub(crate) fn repair_data(&mut self, now: Instant, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {
         let Some((to, RepairRequest { token, from, .. })) = self.missing.borrowers.pop_front() else { return };
-        if token == TOKEN && !records.is_empty() {
-            if let Some(since) = &mut self.missing.hopeless_since {
-                *since = now;
-            }
+        if token == TOKEN
+            && !records.is_empty()
+            && let Some(since) = &mut self.missing.hopeless_since
+        {
+            *since = now;
         }
         let message = Message::RepairResponse(RepairResponse { token, from, compacted: state.log.compacted() });
         out.push(ReplicaEffect::Send { to, message, records, catch_up: false });

@@ -40,9 +40,13 @@ impl Windows {
     }
 
     fn replace(&mut self, charged: Vec<(BrokerId, usize)>) {
-        charged.iter().for_each(|(broker, bytes)| self.send_budget.charge(*broker, *bytes));
+        for (broker, bytes) in charged.iter() {
+            self.send_budget.charge(*broker, *bytes);
+        }
         let before = std::mem::replace(&mut self.charged, charged);
-        before.into_iter().for_each(|(broker, bytes)| self.send_budget.refund(broker, bytes));
+        for (broker, bytes) in before {
+            self.send_budget.refund(broker, bytes);
+        }
     }
 }
 

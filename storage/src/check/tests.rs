@@ -211,6 +211,8 @@ fn each_snapshot_at_the_local_start_is_checked_and_the_loss_of_both_is_named() {
         let found = check(&disk, &known);
         assert_eq!((found.forgets_producers, &only(found).file), (false, path));
     }
-    both.iter().for_each(|path| disk.flip_bit(path, 30, 0).unwrap());
+    for path in both.iter() {
+        disk.flip_bit(path, 30, 0).unwrap();
+    }
     assert!(check(&disk, &known).forgets_producers);
 }

@@ -154,7 +154,9 @@ impl Pass {
         let mut end = PassEnd { corrupt_at: None, permit, cleaned: self.cleaned, backlog: None, horizon: None };
         if let Phase::Rewriting(rewriting) = std::mem::replace(&mut self.phase, Phase::Planned) {
             let Rewriting { filter, current, .. } = *rewriting;
-            current.into_iter().for_each(|group| group.swap.discard());
+            if let Some(group) = current {
+                group.swap.discard();
+            }
             let has_more = filter.mapped.end < self.plan.dirty.end;
             end.horizon = filter.backlog.horizon;
             end.backlog = (stop.is_none() && !filter.has_skipped).then(|| filter.backlog.with_more(has_more));

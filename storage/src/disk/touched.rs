@@ -85,7 +85,9 @@ impl Touched {
     }
 
     fn clear(&self) {
-        self.bits.iter().for_each(|word| word.store(0, Relaxed));
+        for word in &self.bits {
+            word.store(0, Relaxed);
+        }
         CHUNKS.fetch_sub(self.count.swap(0, Relaxed), Relaxed);
     }
 }

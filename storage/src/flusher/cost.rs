@@ -77,7 +77,9 @@ impl Costs {
             // A large flush of another log must not end a window that has hardly any groups.
             window.bytes += size.min(LIMITS[2]);
             window.flushes += 1;
-            window.within.iter_mut().zip(LIMITS).for_each(|(count, limit)| *count += usize::from(size <= limit));
+            for (count, limit) in window.within.iter_mut().zip(LIMITS) {
+                *count += usize::from(size <= limit);
+            }
         }
         window.groups += 1.0;
         window.seconds += time.as_secs_f64();

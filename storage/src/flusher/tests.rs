@@ -180,7 +180,9 @@ fn a_file_is_flushed_once_for_all_jobs_of_its_group() {
     stage.flush(1, 2, file);
     stage.go.send(()).unwrap();
     stage.go.send(()).unwrap();
-    (0..3).for_each(|_| stage.outcome().1.unwrap());
+    for _ in 0..3 {
+        stage.outcome().1.unwrap();
+    }
     assert_eq!(stage.began.len(), 1, "one flush after the first");
 }
 
@@ -203,9 +205,15 @@ fn each_file_of_a_large_group_is_flushed() {
     let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
-    (1..=100).for_each(|partition| stage.flush(partition, 1, stage.gated_file(&partition.to_string())));
-    (0..=100).for_each(|_| stage.go.send(()).unwrap());
-    (0..=100).for_each(|_| stage.outcome().1.unwrap());
+    for partition in 1..=100 {
+        stage.flush(partition, 1, stage.gated_file(&partition.to_string()));
+    }
+    for _ in 0..=100 {
+        stage.go.send(()).unwrap();
+    }
+    for _ in 0..=100 {
+        stage.outcome().1.unwrap();
+    }
     assert_eq!(stage.began.len(), 100);
 }
 
@@ -300,7 +308,9 @@ fn a_truncation_voids_the_offset_of_a_flush_under_way() {
     stage.go.send(()).unwrap();
     stage.began.recv().unwrap();
     stage.go.send(()).unwrap();
-    (0..2).for_each(|_| stage.outcome().1.unwrap());
+    for _ in 0..2 {
+        stage.outcome().1.unwrap();
+    }
     stage.handle.clone().stop().unwrap();
     assert_eq!(stage.flushed(0), Some(12), "20 was flushed before the truncation to 10");
 }
@@ -315,7 +325,9 @@ fn a_truncation_between_two_jobs_of_one_group_lowers_the_offset() {
     stage.outcome().1.unwrap();
     stage.flush(0, 12, stage.dirty_file("b"));
     stage.go.send(()).unwrap();
-    (0..3).for_each(|_| stage.outcome().1.unwrap());
+    for _ in 0..3 {
+        stage.outcome().1.unwrap();
+    }
     stage.handle.clone().stop().unwrap();
     assert_eq!(stage.flushed(0), Some(12));
 }
@@ -332,7 +344,9 @@ fn a_failed_flush_stays_recorded_after_a_truncation_but_not_after_a_removal() {
     stage.handle.write_wal(records, stage.done(100)).unwrap();
     stage.outcome().1.unwrap();
     stage.go.send(()).unwrap();
-    (0..3).for_each(|_| drop(stage.outcome()));
+    for _ in 0..3 {
+        drop(stage.outcome());
+    }
     stage.handle.clone().stop().unwrap_err();
     let wal = open(&stage.disk);
     assert!(
@@ -453,7 +467,9 @@ fn the_threads_work_over_a_real_disk() {
             let work = FlushWork::of_file(Arc::clone(file), upto);
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }
-        files.iter().for_each(|_| outcomes.recv().unwrap().unwrap());
+        for _ in files.iter() {
+            outcomes.recv().unwrap().unwrap();
+        }
         // Only the WAL thread writes snapshots. Without a write, the clock alone would decide how often it runs.
         let (report, written) = bounded(1);
         let vote = crate::wal::Record::Vote { tp: tp(0), epoch: upto as i32, voted_for: None };
@@ -501,7 +517,9 @@ fn nothing_waits_for_removals() {
     stage.handle.run(StorageJob::new("open a log", move || done(Ok(())))).unwrap();
     assert_eq!(stage.outcome().0, 3);
     assert!(disk.list(&dir).is_ok(), "no other thread removes the directory");
-    (0..BACKGROUND_THREADS).for_each(|_| stage.go.send(()).unwrap());
+    for _ in 0..BACKGROUND_THREADS {
+        stage.go.send(()).unwrap();
+    }
     assert_eq!(stage.outcome().0, 1);
     assert!(disk.list(&dir).is_err_and(|error| error.is_not_found()));
 }

@@ -152,9 +152,13 @@ impl RunningThreads {
         for _ in &self.background {
             let _ = queues.background.send(JobMessage::Stop);
         }
-        self.disk.into_iter().chain(self.background).for_each(|thread| drop(thread.join()));
+        for thread in self.disk.into_iter().chain(self.background) {
+            drop(thread.join());
+        }
         let _ = queues.flushes.send(FlushMessage::Stop);
-        self.flush.into_iter().for_each(|thread| drop(thread.join()));
+        for thread in self.flush {
+            drop(thread.join());
+        }
         let _ = queues.wal_writes.send(WalMessage::Stop);
         drop(self.wal.join());
         let emptied = queues.journal.close();

@@ -261,8 +261,12 @@ impl SharedWal {
         let result = work.map_or(Ok(()), |work| work.run());
         StorageStats::add(&self.stats.wal_writes_flushed, if result.is_ok() { appended.len() } else { 0 });
         self.stats.wal_writes_waiting.fetch_sub(appended.len() + refused.len(), Ordering::Relaxed);
-        appended.into_iter().for_each(|done| done(result.clone()));
-        refused.into_iter().for_each(|(done, error)| done(Err(error)));
+        for done in appended {
+            done(result.clone());
+        }
+        for (done, error) in refused {
+            done(Err(error));
+        }
         if has_work {
             self.after_flush();
         }

@@ -123,7 +123,9 @@ impl DataDir {
             files.push((search_copy(&entry.name, &bytes), bytes));
         }
         files.sort_by_key(|((generation, _), _)| *generation);
-        files.iter().for_each(|((_, records), bytes)| each(bytes, records));
+        for ((_, records), bytes) in files.iter() {
+            each(bytes, records);
+        }
         Ok(())
     }
 

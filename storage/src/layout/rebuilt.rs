@@ -173,7 +173,9 @@ impl Segments {
                 found = beginning_at(next);
                 continue;
             }
-            sealed.iter().flat_map(|sealed| &sealed.epochs).for_each(|(epoch, start)| found.begin(*epoch, *start));
+            for (epoch, start) in sealed.iter().flat_map(|sealed| &sealed.epochs) {
+                found.begin(*epoch, *start);
+            }
             if !may_be_compacted && let Some(sealed) = sealed {
                 found.end = found.end.max(sealed.next);
                 continue;
@@ -216,7 +218,9 @@ impl Segments {
             || RecoveryInput::from_state(exact, false).local_start() >= self.first;
         let is_earlier = |(epoch, start): &(LeaderEpoch, Offset)| is_same_log && *epoch <= own && *start < self.first;
         let mut all = Self { epochs: exact.epochs.iter().copied().filter(is_earlier).collect(), ..Self::default() };
-        self.epochs.iter().for_each(|(epoch, start)| all.begin(*epoch, *start));
+        for (epoch, start) in &self.epochs {
+            all.begin(*epoch, *start);
+        }
         all.epochs
     }
 }

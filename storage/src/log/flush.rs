@@ -191,7 +191,9 @@ impl FlushState {
         self.flushed = self.flushed.min(to);
         self.taken = self.taken.min(to);
         self.tail = None;
-        self.ended.iter_mut().for_each(|transaction| transaction.end = transaction.end.min(to - 1));
+        for transaction in &mut self.ended {
+            transaction.end = transaction.end.min(to - 1);
+        }
         if self.flushed == to {
             // No record waits for a flush any more.
             self.oldest = None;

@@ -65,7 +65,9 @@ impl Log {
     ) -> Result<Recovery, LogError> {
         if self.active.kept_len() > 0 {
             // Readers may hold bytes of the old segments, which are the same files.
-            opened.segments.iter().for_each(|segment| segment.keep_len(u64::MAX));
+            for segment in &opened.segments {
+                segment.keep_len(u64::MAX);
+            }
         }
         let (log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
         log.notice_lost_producers(known.tier, now);

@@ -43,7 +43,9 @@ impl Removal {
     /// the old file names, so the reset removes all old files itself.
     pub(super) fn void(&mut self) {
         let waiting = self.waiting.drain(..).map(|(_, segment)| segment);
-        waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| SegmentLock::take_back(&segment));
+        for segment in waiting.chain(self.due.lock().segments.drain(..)) {
+            SegmentLock::take_back(&segment);
+        }
     }
 
     /// The job that removes the files that are due at `now`.
@@ -128,7 +130,9 @@ mod tests {
         let jobs = log.due_removals(now(1).instant);
         assert_eq!(jobs.len(), 1);
         let listed = disk.calls(Operation::List);
-        jobs.into_iter().for_each(StorageJob::run);
+        for job in jobs {
+            job.run();
+        }
         assert_eq!(disk.calls(Operation::List), listed);
         let left = ["00000000000000000050.log", "00000000000000000050.snapshot"];
         assert_eq!(names(&disk), left);
@@ -142,7 +146,9 @@ mod tests {
         let reset = log.reset_to(0, None).expect("resets");
         log.apply_truncation(reset).expect("truncates");
         log.append(valid(10, WALL), 1, now(1)).expect("appends");
-        late.into_iter().for_each(StorageJob::run);
+        for job in late {
+            job.run();
+        }
         assert_eq!(names(&disk), ["00000000000000000000.log"]);
     }
 
@@ -153,7 +159,9 @@ mod tests {
         let late = log.due_removals(now(1).instant);
         drop(log);
         let before = names(&disk);
-        late.into_iter().for_each(StorageJob::run);
+        for job in late {
+            job.run();
+        }
         assert_eq!(names(&disk), before, "the next start removes them, unless the directory was removed");
     }
 }

@@ -230,7 +230,6 @@ mod tests {
     use millrace_types::{TierSettings, Tiered};
 
     use crate::config::LogConfig;
-    use crate::flusher::StorageJob;
     use crate::log::Log;
     use crate::log::tests::{WALL, config, flush, names, now, open_known, open_log, sim, valid};
     use crate::recovery::RecoveryInput;
@@ -306,7 +305,11 @@ mod tests {
                 .expect("appends");
             flush(log);
         };
-        let finish = |log: &mut Log| log.prepare().into_iter().for_each(|job| log.prepared(job.run()));
+        let finish = |log: &mut Log| {
+            if let Some(job) = log.prepare() {
+                log.prepared(job.run());
+            }
+        };
         for sequence in 0..8 {
             let mut log = open(0);
             append(&mut log, sequence);
@@ -321,7 +324,9 @@ mod tests {
         let (start, _) = log.maintain(now(100), 9).start.expect("all expires");
         finish(&mut log);
         log.raise_start(start, now(100).instant);
-        log.maintain(now(100), 9).jobs.into_iter().for_each(StorageJob::run);
+        for job in log.maintain(now(100), 9).jobs {
+            job.run();
+        }
         assert_eq!((start, snapshots()), (9, vec![9]));
         assert_eq!(open(9).producers().count(), 1);
     }

@@ -266,7 +266,9 @@ impl Log {
             }
             Kind::Skip(_, epochs) => {
                 self.flush.reset(to);
-                epochs.iter().for_each(|&(epoch, start)| self.add_epoch(epoch, start));
+                for &(epoch, start) in epochs.iter() {
+                    self.add_epoch(epoch, start);
+                }
             }
         }
         self.latest_epoch = self.published.epochs.read().latest();

@@ -87,7 +87,9 @@ impl Log {
                 if let Some(Err(error)) = free.map(|free| free()) {
                     tracing::warn!(%error, "cannot free the unused space of a log; it stays until the next start");
                 }
-                save.into_iter().for_each(|save| save());
+                if let Some(save) = save {
+                    save();
+                }
             })
         })
     }

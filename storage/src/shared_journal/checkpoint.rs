@@ -180,9 +180,12 @@ impl Inner {
         let failed = self.held.lock().failed.clone();
         let mut kept = Vec::new();
         let keep = |_, record: &[u8], soundness| {
-            Entry::all(if matches!(soundness, Soundness::Intact | Soundness::Corrected) { record } else { &[] })
-                .filter(|entry| failed.contains_key(&entry.partition))
-                .for_each(|entry| entry.encode(&mut kept));
+            if !matches!(soundness, Soundness::Intact | Soundness::Corrected) {
+                return;
+            }
+            for entry in Entry::all(record).filter(|entry| failed.contains_key(&entry.partition)) {
+                entry.encode(&mut kept);
+            }
         };
         read_reused(file, keep).map_err(|error| DiskError::io(file.path(), "read", io::Error::other(error)))?;
         if kept.is_empty() {
@@ -211,7 +214,9 @@ pub(super) fn flush_segments(files: &[(TopicPartition, FileRef)]) -> BTreeMap<To
     let mut failed = BTreeMap::new();
     for some in files.chunks(AT_ONCE) {
         // Writes that are under way together share one commit of the filesystem's journal.
-        some.iter().for_each(|(_, file)| file.write_back(0..file.len()));
+        for (_, file) in some {
+            file.write_back(0..file.len());
+        }
         for (partition, file) in some {
             if let Err(error) = file.flush() {
                 tracing::error!(%partition, %error, "cannot write a segment back; the shared journal keeps its records");

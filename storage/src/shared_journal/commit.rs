@@ -90,7 +90,9 @@ impl Inner {
         *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
         // Writes that are under way together share one commit of the filesystem's journal, and overlap with the entries'.
         if own.len() + usize::from(!buffer.is_empty()) > 1 {
-            own.iter().flat_map(|(_, work)| &work.files).for_each(|file| file.write_back(0..file.len()));
+            for file in own.iter().flat_map(|(_, work)| &work.files) {
+                file.write_back(0..file.len());
+            }
         }
         let committed = match file {
             Some(file) if !buffer.is_empty() => file.commit(buffer),

@@ -90,7 +90,9 @@ impl Rig {
         let works: Vec<_> = self.logs.iter_mut().map(append).collect();
         let group: Vec<_> = works.iter().map(|(partition, work)| (*partition, work)).collect();
         self.journal.flush_group(&group, |files| files.iter().try_for_each(|file| file.flush()))?;
-        self.logs.iter_mut().zip(works).for_each(|(log, (_, work))| log.flushed(work.upto));
+        for (log, (_, work)) in self.logs.iter_mut().zip(works) {
+            log.flushed(work.upto);
+        }
         Ok(())
     }
 
@@ -235,7 +237,9 @@ fn a_journal_that_fails_or_has_no_room_fails_no_log() {
 #[test]
 fn a_failed_write_back_stops_one_log_and_keeps_its_entries() {
     let mut rig = Rig::new(2);
-    (0..2).for_each(|_| rig.write(1_500).unwrap());
+    for _ in 0..2 {
+        rig.write(1_500).unwrap();
+    }
     rig.disk.inject(Fault::new(Operation::Flush, 1).on(&segment(0).to_string_lossy()));
     rig.journal.checkpoint().unwrap();
     assert_eq!([0, 1].map(|at| rig.logs[at].is_poisoned()), [true, false]);
@@ -267,7 +271,9 @@ fn a_checkpoint_and_a_flush_do_not_hide_a_failure_from_each_other() {
 fn a_log_that_cannot_be_replayed_stays_closed_until_the_next_start() {
     for operation in [Operation::Allocate, Operation::Write, Operation::Flush] {
         let mut rig = Rig::new(2);
-        (0..3).for_each(|_| rig.write(1_500).unwrap());
+        for _ in 0..3 {
+            rig.write(1_500).unwrap();
+        }
         let disk = rig.disk.crash(CrashKind::Power);
         disk.inject(Fault::new(operation, 1).on(&segment(0).to_string_lossy()));
         let next = Rig::start(disk).unwrap();
@@ -280,7 +286,9 @@ fn a_log_that_cannot_be_replayed_stays_closed_until_the_next_start() {
 /// A journal with three records, of two batches each. Only the journal has them on the disk.
 fn journaled(disk: SimDisk) -> (Rig, PathBuf) {
     let mut rig = Rig::on(disk, 2);
-    (0..3).for_each(|_| rig.write(10).unwrap());
+    for _ in 0..3 {
+        rig.write(10).unwrap();
+    }
     let file = rig.files().remove(0);
     (rig, file)
 }
@@ -301,7 +309,9 @@ fn flipped(
         let kept = batches(&rig.logs[at])[0].len();
         segment.zero(kept as u64..segment.len()).unwrap();
     }
-    positions.iter().for_each(|position| disk.flip_bit(file, *position, 0).unwrap());
+    for position in positions.iter() {
+        disk.flip_bit(file, *position, 0).unwrap();
+    }
     let known = |_| RecoveryInput { flushed: Some(flushed), ..RecoveryInput::default() };
     let (journal, replayed) = SharedJournal::open_as(&(Arc::new(disk.clone()) as _), OPTIONS, 7, 0, &known)?;
     let next = Rig { disk, journal, replayed: replayed.clone(), logs: Vec::new() };
@@ -350,7 +360,9 @@ fn a_corrupt_journal_tells_how_far_the_logs_were_flushed() {
     let mut wal = open(&rig.disk).open_wal(options.clone(), 1, 0).unwrap();
     wal.write(&[crate::wal::Record::Flushed { tp: tp(0), upto: 1 }]).and_then(|()| wal.flush()).unwrap();
     let disk = rig.disk.crash(CrashKind::Power);
-    [4_230, 4_231].into_iter().for_each(|position| disk.flip_bit(&file, position, 0).unwrap());
+    for position in [4_230, 4_231] {
+        disk.flip_bit(&file, position, 0).unwrap();
+    }
     let dir = open(&disk);
     dir.examine_journal().unwrap();
     assert_eq!(dir.open_wal(options, 2, 0).unwrap().partition(tp(0)).unwrap().flushed, Some(4));
@@ -422,7 +434,9 @@ fn sealed() -> Rig {
     }
     let log = &mut rig.logs[0];
     log.view().set_high_watermark(log.log_end());
-    log.prepare().into_iter().for_each(|job| log.prepared(job.run()));
+    if let Some(job) = log.prepare() {
+        log.prepared(job.run());
+    }
     assert!(!rig.journal.is_checkpoint_due());
     rig
 }
@@ -440,7 +454,9 @@ fn a_compacted_segment_gets_no_entries() {
     log.set_config(LogConfig { compaction: Some(CompactionConfig::default()), ..config() });
     let mut swap = log.begin_swap(0..1).unwrap();
     let end = swap.offsets().end;
-    batches(log).iter().take(end as usize).for_each(|batch| swap.push(batch).unwrap());
+    for batch in batches(log).iter().take(end as usize) {
+        swap.push(batch).unwrap();
+    }
     assert!(swap.commit().unwrap());
     is_left_alone(&rig);
 }
@@ -466,7 +482,9 @@ fn a_deleted_segment_is_not_held_open() {
     let log = &mut rig.logs[0];
     log.raise_start(log.log_end() - 1, now(0).instant);
     assert!(!free());
-    log.tidy(now(100)).jobs.into_iter().for_each(crate::StorageJob::run);
+    for job in log.tidy(now(100)).jobs {
+        job.run();
+    }
     assert!(free());
 }
 

@@ -81,7 +81,9 @@ impl Swap {
         let mapped = self.replaced.iter().map(Segment::map_whole).collect::<Result<Vec<_>, _>>()?;
         note.prepare(home)?;
         permit.spend();
-        self.replaced.iter().for_each(|segment| segment.retire());
+        for segment in &self.replaced {
+            segment.retire();
+        }
         drop(mapped);
         // A pass has a swap for each segment, so a listing here would cost the square of their number. The next start
         // removes a snapshot that is at no segment's base.

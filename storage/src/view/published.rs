@@ -219,7 +219,9 @@ impl PublishedLog {
     /// `to` stay unreadable.
     pub(crate) fn truncate_quarantine(&self, to: Offset) {
         self.change_quarantined(|ranges| {
-            ranges.iter_mut().for_each(|range| range.end = range.end.min(to));
+            for range in ranges.iter_mut() {
+                range.end = range.end.min(to);
+            }
             ranges.retain(|range| range.start < range.end);
         });
     }

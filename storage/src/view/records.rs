@@ -152,9 +152,9 @@ impl LogView {
             return Slice { bytes: bytes.slice(..end), next, ..slice };
         }
         let mut copy = BytesMut::with_capacity(size);
-        full()
-            .take_while(|one| one.end() <= end)
-            .for_each(|one| copy.extend_from_slice(&bytes[one.position..one.end()]));
+        for one in full().take_while(|one| one.end() <= end) {
+            copy.extend_from_slice(&bytes[one.position..one.end()]);
+        }
         Slice { bytes: copy.freeze(), next, ..slice }
     }
 }

@@ -335,7 +335,9 @@ fn a_rebuilt_index_takes_no_time_from_a_corrupt_header() {
     let path = |kind| Path::new("t-0").join(file_name(0, kind));
     let position = view.read(0, 3, 1 << 20, true).expect("reads").bytes.len() as u64;
     disk.remove_file(&path(FileKind::Index)).expect("it is there");
-    (0..2).for_each(|_| drop(log.maintain(Now::default(), 0)));
+    for _ in 0..2 {
+        drop(log.maintain(Now::default(), 0));
+    }
     // The greatest timestamp of the second batch falls from 1,050 to 1,034.
     let flip = || disk.flip_bit(&path(FileKind::Log), position + 42, 4).expect("it is there");
     flip();

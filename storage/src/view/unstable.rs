@@ -153,11 +153,15 @@ impl UnstableTransactions {
         self.change(|all| {
             all.open.clear();
             all.first_offsets.clear();
-            open.for_each(|transaction| all.begin(transaction));
+            for transaction in open {
+                all.begin(transaction);
+            }
             // An entry with a truncated marker may stand for other transactions whose markers remain, so it is kept
             // until the whole remaining log is committed.
             all.ended.retain(|ended| ended.first_offset < end);
-            all.ended.iter_mut().for_each(|ended| ended.marker_offset = ended.marker_offset.min(end - 1));
+            for ended in &mut all.ended {
+                ended.marker_offset = ended.marker_offset.min(end - 1);
+            }
         });
     }
 

@@ -93,7 +93,9 @@ pub(super) fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> 
     for (number, bytes) in records.iter().enumerate() {
         let decoded =
             codec::decode_all(bytes).map_err(|error| WalError::Record { path: path.to_owned(), number, error })?;
-        decoded.iter().for_each(|record| state.apply(record));
+        for record in decoded.iter() {
+            state.apply(record);
+        }
     }
     Ok(state)
 }
@@ -277,7 +279,9 @@ impl Wal {
         let chunks = encode(self.journal.path(), records)?;
         let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
         self.journal.append(&chunks).map_err(|error| self.disk_error(error))?;
-        records.iter().for_each(|record| self.state.apply(record));
+        for record in records.iter() {
+            self.state.apply(record);
+        }
         Ok(())
     }
 

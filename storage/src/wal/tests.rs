@@ -90,13 +90,17 @@ fn record() -> impl Strategy<Value = Record> {
 
 fn state_of(records: &[Record]) -> State {
     let mut state = State::default();
-    records.iter().for_each(|record| state.apply(record));
+    for record in records.iter() {
+        state.apply(record);
+    }
     state
 }
 
 fn encoded(records: &[Record]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    records.iter().for_each(|record| codec::encode(record, &mut bytes).unwrap());
+    for record in records.iter() {
+        codec::encode(record, &mut bytes).unwrap();
+    }
     bytes
 }
 
@@ -269,11 +273,15 @@ fn a_log_stays_suspect_until_it_is_truncated_or_the_machine_reboots() {
 fn a_lost_page_cache_is_recorded_until_the_log_has_been_opened() {
     let missed = |starts: &[Record]| {
         let mut state = State::default();
-        [&[start_in("a"), epoch(1, 0)], starts].concat().iter().for_each(|record| state.apply(record));
+        for record in [&[start_in("a"), epoch(1, 0)], starts].concat().iter() {
+            state.apply(record);
+        }
         // Rebuild the state from a WAL snapshot. After one more process start, `missed_loss` must be the same as
         // without the snapshot.
         let mut read = State::default();
-        state.records().for_each(|record| read.apply(&record));
+        for record in state.records() {
+            read.apply(&record);
+        }
         let last = start_in(&read.starts.last().unwrap().boot_id);
         let next = [state.clone(), read].map(|mut state| {
             state.apply(&last);

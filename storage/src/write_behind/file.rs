@@ -59,7 +59,9 @@ impl Buffered {
 
 impl Buffer {
     fn new(start: u64, mut memory: Memory, parts: &[&[u8]], guarantee: WriteGuarantee) -> Self {
-        parts.iter().for_each(|part| memory.bytes.extend_from_slice(part));
+        for part in parts {
+            memory.bytes.extend_from_slice(part);
+        }
         Self { start, size: memory.size, memory: Arc::new(RwLock::new(memory)), _guarantee: guarantee }
     }
 
@@ -73,7 +75,9 @@ impl Buffer {
         let len = memory.bytes.len();
         let fits = self.start + len as u64 == pos && (self.start % self.size as u64) as usize + len + size < self.size;
         let pushed = fits.then(|| Buffered { memory: Arc::clone(&self.memory), range: len..len + size })?;
-        parts.iter().for_each(|part| memory.bytes.extend_from_slice(part));
+        for part in parts {
+            memory.bytes.extend_from_slice(part);
+        }
         Some(pushed)
     }
 }
@@ -166,7 +170,9 @@ impl BufferedFile {
             let memory = buffer.memory.read();
             let own = memory.bytes.iter().skip(range.start.saturating_sub(buffer.start) as usize);
             let places = bytes.iter_mut().skip(buffer.start.saturating_sub(range.start) as usize);
-            places.zip(own).for_each(|(place, byte)| *place = *byte);
+            for (place, byte) in places.zip(own) {
+                *place = *byte;
+            }
         }
         Ok(bytes.into())
     }

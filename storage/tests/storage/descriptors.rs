@@ -49,7 +49,11 @@ fn uses_up_its_descriptors() {
     // just as another frees the spare descriptor, so they need many rounds.
     std::thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| (0..2000).for_each(|_| disk.sync_dir(Path::new("")).unwrap()));
+            scope.spawn(|| {
+                for _ in 0..2000 {
+                    disk.sync_dir(Path::new("")).unwrap();
+                }
+            });
         }
     });
     #[cfg(target_os = "linux")]

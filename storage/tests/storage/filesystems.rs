@@ -84,15 +84,20 @@ fn child_finds_that_flushes_reach_the_device() {
         file
     };
     let files: Vec<FileRef> = (0..FILES).map(create).collect();
-    let write_all =
-        |page: usize| files.iter().for_each(|file| file.write_at((page * PAGE) as u64, &[&[7; PAGE]]).unwrap());
+    let write_all = |page: usize| {
+        for file in files.iter() {
+            file.write_at((page * PAGE) as u64, &[&[7; PAGE]]).unwrap();
+        }
+    };
 
     // A file whose writes are guaranteed is never opened again, so it needs no name.
     let guarantees: Vec<_> = files.iter().map_while(|file| file.guarantee_writes()).collect();
     if !guarantees.is_empty() {
         assert_eq!(guarantees.len(), 8, "half of the smallest cache");
         disk.rename(Path::new("0"), Path::new("away")).unwrap();
-        (0..3).for_each(|_| write_all(1));
+        for _ in 0..3 {
+            write_all(1);
+        }
         disk.rename(Path::new("away"), Path::new("0")).unwrap();
     }
     drop(guarantees);
@@ -101,7 +106,9 @@ fn child_finds_that_flushes_reach_the_device() {
     for round in 0..10 {
         write_all(1);
         let before = cache_flushes(&place);
-        flush_together(&files).into_iter().for_each(Result::unwrap);
+        for result in flush_together(&files) {
+            result.unwrap();
+        }
         assert!(cache_flushes(&place) > before, "round {round} is left in the device's cache");
     }
     write_all(1);

@@ -29,7 +29,9 @@ fn a_replay_keeps_few_pages_mapped_and_an_idle_file_none() {
         let (count, bytes) = mapped(dir.path());
         assert!(count == 1 && (MIB..=66 * MIB).contains(&bytes), "{count} mappings have {bytes} bytes at {start}");
     }
-    (0..160).for_each(|step| file.warm(step * MIB..(step + 1) * MIB).expect("reads"));
+    for step in 0..160 {
+        file.warm(step * MIB..(step + 1) * MIB).expect("reads");
+    }
     release_idle_mappings();
     assert!(mapped(dir.path()).1 > 128 * MIB, "a second pass keeps its pages while the file is in use");
     release_idle_mappings();

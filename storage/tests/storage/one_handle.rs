@@ -47,7 +47,9 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
 
     // Only one segment may be open, so appending to `other` tries to close the segment of `log`. The job `ahead` still
     // holds that file, so it must stay open and must not be opened a second time.
-    (0..3).for_each(|_| append(&mut other, 10));
+    for _ in 0..3 {
+        append(&mut other, 10);
+    }
     append(&mut log, 10);
     assert_eq!(handles(&file), 1, "after the segment was idle");
 
@@ -56,7 +58,9 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
     assert_eq!(handles(&file), 1, "after its limit was raised");
 
     log.prepared(ahead.run());
-    (0..3).for_each(|_| append(&mut other, 10));
+    for _ in 0..3 {
+        append(&mut other, 10);
+    }
     assert_eq!(handles(&file), 0, "the file is closed with its last handle");
     let view = log.view();
     assert!(view.read(2, 3, 1 << 20, true).unwrap().bytes.len() > 40_000);

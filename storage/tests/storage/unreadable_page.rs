@@ -92,7 +92,9 @@ fn a_start_treats_unreadable_pages_as_corruption() {
     drop(written(&disk));
     let known = RecoveryInput { flushed: Some(20), clean: true, ..RecoveryInput::default() };
     // Inject two faults: one fails the read-ahead, the other fails the retry that reads only the requested page.
-    (0..2).for_each(|_| sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log")));
+    for _ in 0..2 {
+        sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log"));
+    }
     let (log, recovery) = open(&disk, &known);
     let corruption = recovery.corruption.expect("the last segment cannot be read");
     assert!(corruption.offset == 14 && corruption.to_string().contains("disk cannot read"), "{corruption}");
@@ -104,7 +106,9 @@ fn a_truncation_inside_an_unreadable_batch_fails() {
     let sim = SimDisk::new(1, FaultPlan::default());
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     let mut log = written(&disk);
-    (0..2).for_each(|_| sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log")));
+    for _ in 0..2 {
+        sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log"));
+    }
     assert!(log.truncate_to(16).is_err(), "the batch with the offset cannot be read");
     assert!(log.truncate_to(16).is_ok(), "the disk can read it again");
 }

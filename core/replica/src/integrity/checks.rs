@@ -76,7 +76,9 @@ impl IntegrityTasks {
         }
         for check in &mut self.checks {
             check.next = None;
-            check.hidden.iter().for_each(|hidden| log.quarantine(hidden.clone()));
+            if let Some(hidden) = &check.hidden {
+                log.quarantine(hidden.clone());
+            }
         }
     }
 

@@ -192,7 +192,9 @@ impl Cluster {
             happenings: 0,
             next_token: 0,
         };
-        (0..brokers).for_each(|at| cluster.start(at));
+        for at in 0..brokers {
+            cluster.start(at);
+        }
         cluster
     }
 

@@ -21,7 +21,9 @@ impl Cluster {
                 self.start(*at);
             }
         }
-        (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
+        for at in 0..self.nodes.len() {
+            self.deliver_target(at);
+        }
     }
 
     /// Completes the reassignment in the metadata, and tells the replicas on all other brokers to retire (stop and
@@ -32,7 +34,9 @@ impl Cluster {
         target.epoch = None;
         let stays = |at: &usize| target.voters.iter().any(|voter| voter.key.broker == key(*at).broker);
         self.gone = (0..self.nodes.len()).filter(|at| !stays(at)).collect();
-        (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
+        for at in 0..self.nodes.len() {
+            self.deliver_target(at);
+        }
     }
 
     /// Whether the running replicas on `brokers` agree that the members are exactly these brokers.

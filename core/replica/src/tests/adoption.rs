@@ -73,7 +73,9 @@ fn produce(cluster: &mut Cluster, records: Bytes) -> Result<Offset, ErrorCode> {
 
 /// Cuts the power of all brokers. They return with metadata from before any promotion.
 fn restart(cluster: &mut Cluster) {
-    (0..cluster.nodes.len()).for_each(|at| cluster.crash(at, CrashKind::Power));
+    for at in 0..cluster.nodes.len() {
+        cluster.crash(at, CrashKind::Power);
+    }
     cluster.heal();
     cluster.run(3_000);
 }

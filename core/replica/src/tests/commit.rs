@@ -54,9 +54,9 @@ fn calls_of_one_step_get_the_answers_of_single_calls_and_share_a_flush() {
             let mut fixture = Fixture::new(&[]);
             fixture.produce("first");
             fixture.world.hold = true;
-            failed_write
-                .into_iter()
-                .for_each(|nth| fixture.world.storage.disk.inject(Fault::new(Operation::Write, nth)));
+            if let Some(nth) = failed_write {
+                fixture.world.storage.disk.inject(Fault::new(Operation::Write, nth));
+            }
             let call = |(token, sequence)| {
                 let batches =
                     ValidBatches::check(sequenced(5, 0, sequence, &["a"]), &BatchLimits::default(), START_WALL)

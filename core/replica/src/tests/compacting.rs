@@ -39,7 +39,9 @@ fn offsets(world: &World, partition: TopicPartition) -> Vec<i64> {
         let slice = view.log.read_records(at, i64::MAX, 1, true).unwrap();
         offsets.extend(RecordIter::new(&slice.bytes).into_iter().flatten().map(|record| record.unwrap().offset));
         at = slice.next;
-        slice.cold.into_iter().for_each(millrace_storage::WarmJob::run);
+        if let Some(job) = slice.cold {
+            job.run();
+        }
     }
     offsets
 }

@@ -38,7 +38,9 @@ fn three(seed: u64) -> Cluster {
 fn corrupt(cluster: &mut Cluster, at: usize, places: &[(u64, u64)]) {
     let file = log_file(&dir(cluster), 0);
     let flip = |disk: &SimDisk| {
-        places.iter().for_each(|(offset, within)| disk.flip_bit(&file, offset * BATCH + within, 0).expect("there"));
+        for (offset, within) in places.iter() {
+            disk.flip_bit(&file, offset * BATCH + within, 0).expect("there");
+        }
     };
     cluster.crash_after(at, CrashKind::Power, flip);
 }
@@ -67,10 +69,16 @@ fn three_different_bad_blocks_lose_nothing() {
     for (at, offset) in [(0, 5), (1, 15), (2, 25)] {
         corrupt(&mut cluster, at, &[(offset, 100)]);
     }
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.start(at);
+    }
     heals_without_loss(&mut cluster, &good);
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
     assert!((0..3).all(|at| !cluster.view(at).log.has_corrupt_range()), "the repair is durable");
     heals_without_loss(&mut cluster, &good);
     assert_eq!(write(&mut cluster, RECORDS), RECORDS as Offset);
@@ -82,7 +90,9 @@ fn two_replicas_repair_each_other_while_the_third_is_down() {
     for (at, offset) in [(0, 5), (1, 15), (2, 25)] {
         corrupt(&mut cluster, at, &[(offset, 100)]);
     }
-    (0..2).for_each(|at| cluster.start(at));
+    for at in 0..2 {
+        cluster.start(at);
+    }
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     assert_eq!(write(&mut cluster, RECORDS), RECORDS as Offset);
 }
@@ -95,7 +105,9 @@ fn replicas_wait_for_the_last_good_copy() {
     corrupt(&mut cluster, 1, &[(20, 100)]);
     // The good copy lies behind a corrupt range, whose batch the others serve only late.
     corrupt(&mut cluster, 2, &[(10, 100)]);
-    (0..2).for_each(|at| cluster.start(at));
+    for at in 0..2 {
+        cluster.start(at);
+    }
     cluster.run(10_000);
     assert!(cluster.leader().is_none());
     cluster.start(2);
@@ -123,8 +135,12 @@ fn any_corruption_that_leaves_one_copy_of_each_batch_loses_nothing() {
                 }
             }
         }
-        (0..3).for_each(|at| corrupt(&mut cluster, at, &places[at]));
-        (0..3).for_each(|at| cluster.start(at));
+        for (at, place) in places[..3].iter().enumerate() {
+            corrupt(&mut cluster, at, place);
+        }
+        for at in 0..3 {
+            cluster.start(at);
+        }
         for _ in 0..rng.below(5) {
             cluster.run(rng.below(300));
             let at = rng.below(3) as usize;
@@ -152,8 +168,12 @@ fn a_replica_is_recovering_only_if_its_last_flushed_batch_was_corrupt() {
 #[test]
 fn the_records_behind_a_batch_that_no_replica_has_are_set_aside() {
     let mut cluster = three(4);
-    (0..3).for_each(|at| corrupt(&mut cluster, at, &[(10, 100)]));
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        corrupt(&mut cluster, at, &[(10, 100)]);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
     cluster.run(10_000);
     assert!(cluster.leader().is_none(), "the strategy is manual");
     assert!((0..3).all(|at| set_aside(&cluster, at) == [(10, 30, 19)]));
@@ -161,7 +181,9 @@ fn the_records_behind_a_batch_that_no_replica_has_are_set_aside() {
 
 fn alone() -> Cluster {
     let mut cluster = Cluster::led(5, 1, one_segment(), 1);
-    (0..RECORDS).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
+    for n in 0..RECORDS {
+        assert_eq!(write(&mut cluster, n), n as Offset);
+    }
     cluster.crash(0, CrashKind::Process);
     cluster.start(0);
     cluster.run(200);
@@ -224,7 +246,9 @@ fn replicas_lend_the_intact_batches_within_their_corrupt_ranges() {
             let flip = |disk: &SimDisk, offset: u64| disk.flip_bit(&file, (offset + at as u64) * BATCH + 100, 0);
             cluster.crash_after(at, kind, |disk| [3, 6, 9].into_iter().try_for_each(|n| flip(disk, n)).expect("there"));
         }
-        (0..3).for_each(|at| cluster.start(at));
+        for at in 0..3 {
+            cluster.start(at);
+        }
         cluster.run(120_000);
         heals_without_loss(&mut cluster, &good);
     }
@@ -239,7 +263,9 @@ fn a_leader_repairs_a_range_that_ends_above_its_high_watermark() {
     let leader = cluster.leader().expect("a leader");
     let file = log_file(&dir(&cluster), 0);
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    others.into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
+    for at in others {
+        cluster.crash(at, CrashKind::Process);
+    }
     cluster.produce(leader, batch(&["uncommitted"]), Acks::All, Instant::NEVER);
     cluster.run(200);
     cluster.crash_after(leader, CrashKind::Process, |disk| disk.flip_bit(&file, 3 * BATCH + 100, 0).expect("there"));
@@ -286,8 +312,12 @@ fn a_corrupt_range_that_cannot_be_repaired_hides_no_good_copy() {
     cluster.run(2_000);
     let good = bytes(&cluster, 0);
     corrupt(&mut cluster, 0, &[(10, 100), (11, 100), (12, 100)]);
-    (1..3).for_each(|at| corrupt(&mut cluster, at, &[(10, 100), (20, 100)]));
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 1..3 {
+        corrupt(&mut cluster, at, &[(10, 100), (20, 100)]);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
     heals_without_loss(&mut cluster, &good);
 }
 

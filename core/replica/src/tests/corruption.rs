@@ -148,7 +148,9 @@ const HARMS: [(&str, Found, Harm); 10] = [
         disk.remove_file(&file.with_extension("index")).expect("there");
     }),
     ("no segment at all", Found::CorruptRange, |disk, dir, bases| {
-        bases.iter().for_each(|base| disk.remove_file(&log_file(dir, *base)).expect("there"));
+        for base in bases.iter() {
+            disk.remove_file(&log_file(dir, *base)).expect("there");
+        }
     }),
 ];
 
@@ -229,7 +231,9 @@ fn records_that_no_replica_has_are_reported_as_lost() {
         left = left.min(*bases(&cluster.nodes[at].storage.disk, &dir).last().expect("an active segment"));
         cluster.crash_after(at, CrashKind::Power, |disk| hurt(disk, &dir, HARMS[1].2));
     }
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.start(at);
+    }
     cluster.run_until("healed", is_healed);
     assert_eq!(write(&mut cluster, 20), left);
     let snapshot = integrity.snapshot();

@@ -148,7 +148,9 @@ impl History {
     fn crash(&mut self) {
         let either = if self.rng.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
         self.fixture.world = self.fixture.world.crash_held(self.kind.unwrap_or(either));
-        self.producers.iter_mut().for_each(Producer::forget_call);
+        for producer in &mut self.producers {
+            producer.forget_call();
+        }
     }
 
     /// Carries out storage work until the replica is the leader.

@@ -102,12 +102,18 @@ impl History {
         let at = usize::try_from(self.cluster.rng.below(3)).expect("small");
         match self.cluster.rng.below(100) {
             act if act < self.plan.crashes => self.crash(at),
-            0..=24 => (0..3).filter(|at| !self.cluster.runs(*at)).collect::<Vec<_>>().into_iter().for_each(|at| {
-                self.cluster.start(at);
-            }),
+            0..=24 => {
+                for at in (0..3).filter(|at| !self.cluster.runs(*at)).collect::<Vec<_>>() {
+                    self.cluster.start(at);
+                }
+            }
             25..=27 => self.cluster.link(at, (at + 1) % 3, false),
             28..=29 => self.cluster.isolate(at, false),
-            30..=35 => (0..3).for_each(|at| self.cluster.isolate(at, true)),
+            30..=35 => {
+                for at in 0..3 {
+                    self.cluster.isolate(at, true);
+                }
+            }
             36..=38 => {
                 if let Some(leader) = self.cluster.leader() {
                     let before = self.cluster.view(leader).log.high_watermark() / 2;
@@ -116,10 +122,12 @@ impl History {
                 }
             }
             39..=42 if self.cluster.runs(at) => self.cluster.nodes[at].hold = true,
-            43..=52 => (0..3).for_each(|at| {
-                self.cluster.nodes[at].hold = false;
-                self.cluster.work(at);
-            }),
+            43..=52 => {
+                for at in 0..3 {
+                    self.cluster.nodes[at].hold = false;
+                    self.cluster.work(at);
+                }
+            }
             _ => self.produce(at),
         }
     }
@@ -156,7 +164,9 @@ impl History {
     /// The crash then loses the writes in progress, such as an unflushed record or the epoch of an election. If a
     /// replica has acted on such a write before it was durable, the test's checks fail.
     fn with_slow_disks(&mut self) {
-        (0..3).for_each(|at| self.cluster.isolate(at, true));
+        for at in 0..3 {
+            self.cluster.isolate(at, true);
+        }
         if self.cluster.rng.below(2) == 0 {
             for at in 0..3 {
                 if self.cluster.runs(at) {
@@ -165,7 +175,9 @@ impl History {
                 self.cluster.start(at);
             }
         }
-        self.cluster.nodes.iter_mut().for_each(|node| node.hold = true);
+        for node in &mut self.cluster.nodes {
+            node.hold = true;
+        }
         if let Some(leader) = self.cluster.leader() {
             self.produce(leader);
         }

@@ -61,7 +61,9 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
         cluster.leader().is_some_and(|at| at != survivor && cluster.view(at).reports_latest())
     });
     let given_up = write(&mut cluster, "given up");
-    lost.iter().for_each(|at| cluster.crash(*at, CrashKind::Process));
+    for at in lost.iter() {
+        cluster.crash(*at, CrashKind::Process);
+    }
     cluster.isolate(survivor, true);
     cluster.run(1_000);
     assert!(matches!(force(&mut cluster, survivor, &[me]), Err(ForceRefusal::Recent(_))));
@@ -77,7 +79,9 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     // The two lost brokers return. They are a majority of their old configuration, and hold the acknowledged record
     // "given up", which the survivor lacks. They must still follow the survivor, and replace that record with the
     // survivor's record "alone".
-    lost.iter().for_each(|at| cluster.start(*at));
+    for at in lost.iter() {
+        cluster.start(*at);
+    }
     cluster.update_sessions();
     cluster.move_to(&[0, 1, 2], 1);
     cluster.run_until("all are voters again", |cluster| cluster.are_members(&[0, 1, 2]) && cluster.leader().is_some());
@@ -99,7 +103,9 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     cluster.isolate(stale, false);
     let last = write(&mut cluster, "all but one");
     let others: Vec<usize> = (0..5).filter(|at| ![leader, stale].contains(at)).collect();
-    others.iter().for_each(|at| cluster.crash(*at, CrashKind::Process));
+    for at in others.iter() {
+        cluster.crash(*at, CrashKind::Process);
+    }
     // Wait for the leader to resign. Otherwise the stale replica would catch up from it.
     cluster.run(3_000);
     cluster.isolate(stale, true);
@@ -125,8 +131,12 @@ fn recovering_by_hand_waits_for_the_operator_and_has_one() {
     let replication = Replication { unclean_recovery: UncleanRecovery::Manual, ..Replication::default() };
     cluster.configure(replication);
     write(&mut cluster, "volatile");
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
     cluster.update_sessions();
     cluster.configure(replication);
     wait_out(&mut cluster);
@@ -156,7 +166,9 @@ fn the_target_of_a_move_continues_if_the_only_replica_is_wiped() {
         assert_eq!(force(&mut cluster, 2, &voters), Err(ForceRefusal::NotHere), "the replica may be merely down");
         let keys = [1, 2].map(|at| Voter { key: cluster.replica(at).consensus().me().key, role: VoterRole::Data });
         let target = TargetVoters { voters: keys.to_vec(), epoch: Some(1), is_source_lost: true, kept_copies: 0 };
-        [1, 2].into_iter().for_each(|at| cluster.step(at, ReplicaEvent::Target(target.clone())));
+        for at in [1, 2] {
+            cluster.step(at, ReplicaEvent::Target(target.clone()));
+        }
         assert_eq!(force(&mut cluster, 2, &voters[1..]), Err(ForceRefusal::LeftOut(voters[0])));
         force(&mut cluster, 2, &voters).expect("forced");
         cluster.run_until("the move ends", |cluster| cluster.reached.contains(&1));

@@ -67,7 +67,9 @@ fn all_full(seed: u64) -> (Cluster, usize) {
     }
     tick_until(&mut cluster, "agreement", Cluster::agree);
     let leader = cluster.leader().expect("a leader");
-    (0..3).filter(|at| *at != leader).for_each(|at| fill(&cluster, at));
+    for at in (0..3).filter(|at| *at != leader) {
+        fill(&cluster, at);
+    }
     let records = batch(&[&"x".repeat(100_000)]);
     cluster.produce(leader, records, Acks::All, Instant::NEVER);
     cluster.run(100);
@@ -79,19 +81,29 @@ fn walk(restarts: bool, remedy: fn(&mut Cluster, usize)) {
     for seed in 0..3 {
         let (mut cluster, leader) = all_full(seed);
         fill(&cluster, leader);
-        (0..12).for_each(|_| tick(&mut cluster));
+        for _ in 0..12 {
+            tick(&mut cluster);
+        }
         if restarts {
-            (0..3).for_each(|at| restart(&mut cluster, at));
-            [leader, (leader + 1) % 3].into_iter().for_each(|at| cluster.start(at));
+            for at in 0..3 {
+                restart(&mut cluster, at);
+            }
+            for at in [leader, (leader + 1) % 3] {
+                cluster.start(at);
+            }
             cluster.run_until("a leader", |cluster| cluster.leader() == Some(leader));
             cluster.start((leader + 2) % 3);
-            (0..12).for_each(|_| tick(&mut cluster));
+            for _ in 0..12 {
+                tick(&mut cluster);
+            }
         }
         let ends = |cluster: &Cluster| (0..3).map(|at| cluster.view(at).log.log_end()).sum::<i64>();
         assert_eq!((ends(&cluster), cluster.view(leader).reports_latest()), (25 + 2 * 24, !restarts), "seed {seed}");
         remedy(&mut cluster, leader);
         tick_until(&mut cluster, "the followers catch up", Cluster::agree);
-        (0..12).for_each(|_| tick(&mut cluster));
+        for _ in 0..12 {
+            tick(&mut cluster);
+        }
         assert_eq!(cluster.write(&"x".repeat(50_000)), 25, "seed {seed}");
     }
 }
@@ -132,7 +144,9 @@ fn only_finished_jobs_make_room() {
         }
         for start in [0, 18] {
             cluster.jobs.insert("a", crate::UnfinishedJobs { start, next: start, between: 0 });
-            (0..12).for_each(|_| tick(cluster));
+            for _ in 0..12 {
+                tick(cluster);
+            }
             assert_eq!(cluster.view(leader).log.log_start(), start);
         }
     });

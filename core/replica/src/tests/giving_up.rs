@@ -32,12 +32,16 @@ fn give_up(cluster: &mut Cluster) {
 /// Writes 20 records, and corrupts for each replica the listed batches of the second segment.
 fn corrupted(batches: &[&[u64]]) -> (Cluster, BTreeMap<Offset, String>) {
     let mut cluster = Cluster::led(3, batches.len(), config(), 1);
-    (0..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
+    for n in 0..20 {
+        assert_eq!(write(&mut cluster, n), n as Offset);
+    }
     cluster.run_until("agreement", Cluster::agree);
     let all = records(&cluster.view(0), 20);
     let file = log_file(&dir(&cluster), 8);
     for (node, batches) in cluster.nodes.iter().zip(batches) {
-        batches.iter().for_each(|batch| node.storage.disk.flip_bit(&file, batch * BATCH + 100, 1).expect("there"));
+        for batch in batches.iter() {
+            node.storage.disk.flip_bit(&file, batch * BATCH + 100, 1).expect("there");
+        }
     }
     cluster.run(15_000);
     assert!((0..batches.len()).all(|at| cluster.view(at).log.is_corrupt()), "nothing is given up unasked");
@@ -78,17 +82,23 @@ fn three_replicas_lose_only_the_batch_that_all_lack() {
 
 fn a_voter_that_is_away_is_waited_for() {
     let mut cluster = Cluster::led(3, 3, config(), 1);
-    (0..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
+    for n in 0..20 {
+        assert_eq!(write(&mut cluster, n), n as Offset);
+    }
     cluster.run_until("agreement", Cluster::agree);
     let all = records(&cluster.view(0), 20);
     let file = log_file(&dir(&cluster), 8);
     cluster.crash(2, CrashKind::Process);
-    (0..2).for_each(|at| cluster.nodes[at].storage.disk.flip_bit(&file, 100, 1).expect("there"));
+    for at in 0..2 {
+        cluster.nodes[at].storage.disk.flip_bit(&file, 100, 1).expect("there");
+    }
     give_up(&mut cluster);
     cluster.run(30_000);
     cluster.start(2);
     cluster.run_until("three in sync", is_healed);
-    (0..3).for_each(|at| assert_eq!(records(&cluster.view(at), 20), all));
+    for at in 0..3 {
+        assert_eq!(records(&cluster.view(at), 20), all);
+    }
 }
 
 #[test]
@@ -97,7 +107,9 @@ fn no_batch_is_given_up_that_another_replica_has() {
         (Mutation::GiveUpPastOthers, three_replicas_lose_only_the_batch_that_all_lack),
         (Mutation::GiveUpWithoutVoter, a_voter_that_is_away_is_waited_for),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("giving up", &stories);
 }
 
@@ -126,7 +138,9 @@ fn a_corrupt_marker_is_not_given_up() {
     cluster.call(0, PartitionOp::Produce { batches, token, at: None, acks: Acks::All, deadline });
     let marker = Marker { producer, outcome: TransactionOutcome::Abort, flow, coordinator_epoch: 1, decided_at: None };
     cluster.call(0, PartitionOp::WriteMarker { marker, token: None, deadline });
-    (2..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
+    for n in 2..20 {
+        assert_eq!(write(&mut cluster, n), n as Offset);
+    }
     cluster.nodes[0].storage.disk.flip_bit(&log_file(&dir(&cluster), 0), marker_at + 70, 1).expect("there");
     give_up(&mut cluster);
     cluster.run(15_000);

@@ -172,7 +172,11 @@ fn no_batch_of_a_live_producer_is_appended_twice() {
             match fault {
                 Some(1) => cluster.crash(leader, CrashKind::Process),
                 Some(2) => cluster.crash((leader + 1) % 3, CrashKind::Process),
-                Some(3) => (0..3).for_each(|at| cluster.crash(at, CrashKind::Process)),
+                Some(3) => {
+                    for at in 0..3 {
+                        cluster.crash(at, CrashKind::Process);
+                    }
+                }
                 _ => {}
             }
             cluster.run(5_000);

@@ -87,7 +87,9 @@ impl Writer {
         cluster.finish_move();
         self.until(cluster, "the others are removed", |cluster| are_gone(cluster, &[0, 1, 2]));
         cluster.run_until("agreement", Cluster::agree);
-        (3..6).for_each(|at| self.check(cluster, at));
+        for at in 3..6 {
+            self.check(cluster, at);
+        }
     }
 
     /// Checks that a replica has all acknowledged records, in their order.
@@ -121,13 +123,21 @@ fn all_replicas_move_while_records_are_written() {
         assert_eq!(cluster.reached, [7], "it is reported once");
         writer.until(&mut cluster, "agreement", |cluster| cluster.are_members(&[3, 4, 5]));
         cluster.run_until("agreement", Cluster::agree);
-        (3..6).for_each(|at| writer.check(&cluster, at));
+        for at in 3..6 {
+            writer.check(&cluster, at);
+        }
         // After a restart the replicas must take the members from their hard state, not from the initial configuration.
-        (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
-        (3..6).for_each(|at| cluster.start(at));
+        for at in 3..6 {
+            cluster.crash(at, CrashKind::Power);
+        }
+        for at in 3..6 {
+            cluster.start(at);
+        }
         lead(&mut cluster);
         assert!(cluster.are_members(&[3, 4, 5]));
-        (3..6).for_each(|at| writer.check(&cluster, at));
+        for at in 3..6 {
+            writer.check(&cluster, at);
+        }
         assert!(written > 20, "{written}");
     }
 }
@@ -166,10 +176,10 @@ fn a_leader_that_dies_in_the_middle_costs_nothing() {
         cluster.move_to(&[3, 4, 5], 1);
         for _ in 0..3 {
             let pause = cluster.rng.below(60);
-            (0..pause / 10 + 1).for_each(|_| {
+            for _ in 0..pause / 10 + 1 {
                 writer.go_on(&mut cluster);
                 cluster.run(10);
-            });
+            }
             let Some(dies) = cluster.leader() else { continue };
             cluster.crash(dies, if seed % 2 == 0 { CrashKind::Power } else { CrashKind::Process });
             writer.until(&mut cluster, "another leader", |cluster| {
@@ -200,7 +210,9 @@ fn a_move_that_is_called_off_goes_the_other_way() {
             begun.iter().all(|at| !cluster.runs(*at)) && cluster.are_members(&[0, 1, 2])
         });
         cluster.run_until("agreement", Cluster::agree);
-        (0..3).for_each(|at| writer.check(&cluster, at));
+        for at in 0..3 {
+            writer.check(&cluster, at);
+        }
     }
 }
 
@@ -211,10 +223,10 @@ fn a_dead_target_delays_no_other_replica() {
     cluster.move_to(&[3, 4, 5], 1);
     cluster.crash(4, CrashKind::Power);
     writer.until(&mut cluster, "the others vote", |cluster| cluster.votes(3) && cluster.votes(5));
-    (0..100).for_each(|_| {
+    for _ in 0..100 {
         writer.go_on(&mut cluster);
         cluster.run(20);
-    });
+    }
     assert!(cluster.reached.is_empty(), "one is missing");
     assert_eq!((0..3).filter(|at| cluster.votes(*at)).count(), 1, "one of the old replicas stays in its place");
     cluster.start(4);
@@ -276,12 +288,20 @@ fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
     };
     cluster.run(5_000);
     assert!(is_quiet(&cluster));
-    (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
-    (3..6).for_each(|at| cluster.start(at));
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
+    for at in 3..6 {
+        cluster.crash(at, CrashKind::Power);
+    }
+    for at in 3..6 {
+        cluster.start(at);
+    }
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
     cluster.run(5_000);
     assert!(is_quiet(&cluster), "nor after a restart without the others");
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.start(at);
+    }
     lead(&mut cluster);
     cluster.heal();
     cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&1));
@@ -372,7 +392,9 @@ fn a_retired_replica_keeps_its_vote() {
     let epoch = cluster.view(cluster.leader().expect("a leader")).epoch();
     // Move the partition back to brokers 0 to 2 while the current voters (3 to 5) are down. The recreated replicas must
     // remember that they were removed, and must not elect a leader.
-    (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
+    for at in 3..6 {
+        cluster.crash(at, CrashKind::Power);
+    }
     cluster.move_to(&[0, 1, 2], 2);
     cluster.run(5_000);
     for at in 0..3 {
@@ -381,7 +403,9 @@ fn a_retired_replica_keeps_its_vote() {
         assert!(raft.is_outside() && raft.configuration().id.version > 1, "{:?}", raft.configuration());
         assert!(raft.epoch() > 0 && raft.epoch() <= epoch, "epoch {} of {epoch}", raft.epoch());
     }
-    (3..6).for_each(|at| cluster.start(at));
+    for at in 3..6 {
+        cluster.start(at);
+    }
     cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&2));
 }
 

@@ -354,7 +354,9 @@ fn after_the_power_of_all_is_lost_the_longest_log_leads() {
     for n in 0..10 {
         cluster.write(&n.to_string());
     }
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
     cluster.start(0);
     cluster.start(1);
     cluster.run(3_000);

@@ -82,8 +82,12 @@ fn all_may_have_lost_records_and_lead_only_where_that_is_allowed() {
     let leader = cluster.leader().expect("a leader");
     let token = cluster.produce(leader, batch(&["a"]), Acks::All, Instant::NEVER);
     acknowledged(&mut cluster, token);
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
     cluster.run(10_000);
     assert_eq!(cluster.leader(), None, "the operator was to decide");
     cluster.configure(IN_SYNC);
@@ -96,8 +100,12 @@ fn two_of_three_wait_for_the_third_for_the_configured_time() {
     let leader = cluster.leader().expect("a leader");
     let token = cluster.produce(leader, batch(&["a"]), Acks::All, Instant::NEVER);
     acknowledged(&mut cluster, token);
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
-    (0..2).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
+    for at in 0..2 {
+        cluster.start(at);
+    }
     cluster.run(10_000);
     assert_eq!(cluster.leader(), None, "the third may hold what they have lost");
     let timeout = std::time::Duration::from_secs(15);

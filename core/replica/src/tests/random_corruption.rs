@@ -71,9 +71,17 @@ impl History {
         let at = usize::try_from(self.cluster.rng.below(3)).expect("small");
         match self.cluster.rng.below(100) {
             0..=4 => self.crash(at),
-            5..=24 => (0..3).for_each(|at| self.start(at)),
+            5..=24 => {
+                for at in 0..3 {
+                    self.start(at);
+                }
+            }
             25..=27 => self.cluster.link(at, (at + 1) % 3, false),
-            28..=34 => (0..3).for_each(|at| self.cluster.isolate(at, true)),
+            28..=34 => {
+                for at in 0..3 {
+                    self.cluster.isolate(at, true);
+                }
+            }
             35..=44 => self.corrupt(at),
             _ => self.produce(),
         }
@@ -156,7 +164,9 @@ impl History {
                 // missing records never load.
                 Ok(slice) if slice.cold.is_some() && warmed < 100 => {
                     warmed += 1;
-                    slice.cold.into_iter().for_each(|job| job.run());
+                    if let Some(job) = slice.cold {
+                        job.run();
+                    }
                 }
                 Ok(slice)
                     if slice.next > from && intact_prefix(&slice.bytes, from) == (slice.bytes.len(), slice.next) =>

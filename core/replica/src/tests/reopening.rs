@@ -53,7 +53,9 @@ fn every_failure_passes_or_lasts_as_it_is_classed() {
         };
         for (error, passes) in [(full(), can_pass), (failed_flush.clone(), false)] {
             let mut cluster = Cluster::led(5, brokers, small_segments(), 1);
-            (0..5).for_each(|n| assert_eq!(write(&mut cluster, n), n as i64));
+            for n in 0..5 {
+                assert_eq!(write(&mut cluster, n), n as i64);
+            }
             let at = cluster.leader().expect("a leader");
             let view = cluster.view(0);
             fail(&mut cluster, at, activity, &error);
@@ -91,7 +93,9 @@ fn rejoins(cluster: &mut Cluster, at: usize) {
 fn a_failed_truncation_is_finished_by_attempts_that_back_off() {
     let (mut cluster, old) = diverged();
     cluster.nodes[old].storage.disk.inject(Fault::new(Operation::List, 1).on("topics/"));
-    (0..4).for_each(|_| cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Open, 1).on("exchange")));
+    for _ in 0..4 {
+        cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Open, 1).on("exchange"));
+    }
     cluster.isolate(old, true);
     cluster.run_until("the failure", |cluster| failure(cluster, old) == Some((Activity::Truncation, true)));
     cluster.run(3_000);
@@ -107,7 +111,9 @@ fn a_failed_truncation_is_finished_by_attempts_that_back_off() {
 fn a_leader_that_cannot_create_a_segment_gives_way() {
     let mut cluster = Cluster::led(5, 3, small_segments(), 1);
     let old = cluster.leader().expect("a leader");
-    (0..100).for_each(|_| cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Create, 1).on(".log")));
+    for _ in 0..100 {
+        cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Create, 1).on(".log"));
+    }
     for _ in 0..2 {
         cluster.produce(old, batch(&["refused"]), Acks::All, Instant::NEVER);
     }
@@ -292,7 +298,9 @@ fn a_broken_rule_of_reopening_is_noticed() {
         (StorageMutation::NeverReopen, every_failure_passes_or_lasts_as_it_is_classed),
         (StorageMutation::ReopenAsFlushed, unflushed_records_count_as_durable_only_after_a_flush),
     ];
-    own.iter().map(|(_, story)| story).chain(of_storage[1..].iter().map(|(_, story)| story)).for_each(|story| story());
+    for story in own.iter().map(|(_, story)| story).chain(of_storage[1..].iter().map(|(_, story)| story)) {
+        story();
+    }
     assert_noticed("the stories of reopening", &own);
     millrace_storage::mutation::assert_noticed("the stories of reopening", &of_storage);
 }

@@ -322,7 +322,9 @@ fn two_replicas_with_different_corrupt_records_repair_each_other() {
                 file.flush().expect("durable");
             });
         }
-        (0..3).for_each(|at| cluster.start(at));
+        for at in 0..3 {
+            cluster.start(at);
+        }
         cluster.run_until("healed", is_healed);
         compare(&cluster, 16);
     }

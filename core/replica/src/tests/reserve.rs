@@ -87,7 +87,9 @@ fn a_waiting_copy_is_removed_at_once_when_its_move_is_cancelled() {
 #[test]
 fn voters_use_the_reserve() {
     let mut cluster = fixture(0);
-    (0..3).for_each(|at| set_free(&cluster, at, 0));
+    for at in 0..3 {
+        set_free(&cluster, at, 0);
+    }
     cluster.write("into the reserve");
 }
 

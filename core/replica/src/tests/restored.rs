@@ -46,7 +46,9 @@ fn split(fails_over: bool) -> (Cluster, usize) {
     cluster.crash(keeper, CrashKind::Process);
     cluster.nodes[restored].storage.disk = snapshot;
     cluster.crash(restored, CrashKind::Power);
-    [restored, away].into_iter().for_each(|at| cluster.start(at));
+    for at in [restored, away] {
+        cluster.start(at);
+    }
     cluster.run_until("a leader", |cluster| is_led(cluster) && cluster.agree());
     assert_eq!(cluster.view(away).log.epochs().latest() == epoch, fails_over);
     (cluster, keeper)
@@ -194,7 +196,9 @@ fn the_only_voter_sets_its_records_aside_for_a_forced_leader() {
     for value in LOST {
         cluster.write(value);
     }
-    [keeper, other].into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
+    for at in [keeper, other] {
+        cluster.crash(at, CrashKind::Process);
+    }
     cluster.move_to(&[forced], 2);
     cluster.run(u64::try_from(FORCE_TIMEOUT.as_millis()).expect("small") + 2_000);
     let voters = vec![cluster.replica(forced).consensus().me().key.broker];

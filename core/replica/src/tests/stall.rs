@@ -201,12 +201,16 @@ fn where_all_disks_are_full_one_replica_leads_and_refuses() {
     let mut cluster = Cluster::led(46, 3, small_segments(), 2);
     write(&mut cluster, 0);
     cluster.run_until("agreement", Cluster::agree);
-    (0..3).for_each(|at| cluster.nodes[at].storage.disk.set_capacity(Some(0)));
+    for at in 0..3 {
+        cluster.nodes[at].storage.disk.set_capacity(Some(0));
+    }
     let (_, led) = write_for(&mut cluster, 15_000);
     assert_eq!(led.len(), 3, "each is tried");
     let (refused, led) = write_for(&mut cluster, 15_000);
     assert!(refused == 150 && led.len() == 1, "{refused} were refused, {led:?} led");
-    (0..3).for_each(|at| cluster.nodes[at].storage.disk.set_capacity(None));
+    for at in 0..3 {
+        cluster.nodes[at].storage.disk.set_capacity(None);
+    }
     cluster.run_until("agreement", Cluster::agree);
     write(&mut cluster, 1);
     cluster.run_until("agreement", Cluster::agree);

@@ -188,7 +188,9 @@ fn a_forced_leader_cuts_the_manifest_and_the_others_follow() {
     stage.write("lost", 20);
     assert_eq!(stage.count("lost"), 20);
     let others = [(survivor + 1) % 3, (survivor + 2) % 3];
-    others.into_iter().for_each(|at| stage.cluster.crash(at, CrashKind::Power));
+    for at in others {
+        stage.cluster.crash(at, CrashKind::Power);
+    }
     wait_out(&mut stage.cluster);
     let me = broker(&stage.cluster, survivor);
     let before = stage.store.objects.clone();
@@ -294,7 +296,9 @@ fn a_forced_leader_replaces_a_compacted_copy_even_if_it_has_all_its_offsets() {
     let (mut stage, survivor) = compactable();
     stage.resume();
     stage.settle();
-    (1..3).for_each(|step| stage.cluster.crash((survivor + step) % 3, CrashKind::Power));
+    for step in 1..3 {
+        stage.cluster.crash((survivor + step) % 3, CrashKind::Power);
+    }
     wait_out(&mut stage.cluster);
     let me = broker(&stage.cluster, survivor);
     force(&mut stage.cluster, survivor, &[me]).expect("forced");
@@ -310,7 +314,9 @@ fn a_forced_leader_keeps_a_compacted_copy_that_it_cannot_replace() {
     stage.settle();
     let stopped = config(TierSettings { keeps_all_local: true, copies: false, ..settings() });
     stage.configure(&LogConfig { compaction: Some(CompactionConfig::default()), ..stopped });
-    (1..3).for_each(|step| stage.cluster.crash((survivor + step) % 3, CrashKind::Power));
+    for step in 1..3 {
+        stage.cluster.crash((survivor + step) % 3, CrashKind::Power);
+    }
     wait_out(&mut stage.cluster);
     let me = broker(&stage.cluster, survivor);
     force(&mut stage.cluster, survivor, &[me]).expect("forced");

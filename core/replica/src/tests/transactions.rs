@@ -145,7 +145,9 @@ fn a_replica_that_has_missed_deleted_batches_reports_the_same_last_stable_offset
         cluster.crash(away, CrashKind::Process);
         for sequence in 0..2 {
             begin(&mut cluster, first, sequence);
-            (0..2).for_each(|_| write_plain(&mut cluster, first));
+            for _ in 0..2 {
+                write_plain(&mut cluster, first);
+            }
         }
         assert!(matches!(answer(&mut cluster, first, delete(before)), PartitionAnswer::Deleted { .. }));
         assert_eq!(reported(&cluster, first), Some(stable));
@@ -168,7 +170,9 @@ fn a_replica_that_has_missed_deleted_batches_reports_the_same_last_stable_offset
 fn with_open_transaction() -> (Cluster, usize) {
     let (mut cluster, leader) = cluster();
     begin(&mut cluster, leader, 0);
-    (0..2).for_each(|_| write_plain(&mut cluster, leader));
+    for _ in 0..2 {
+        write_plain(&mut cluster, leader);
+    }
     cluster.run_until("agreement", Cluster::agree);
     (cluster, leader)
 }

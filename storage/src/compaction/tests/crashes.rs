@@ -69,7 +69,9 @@ fn a_crash_during_the_recovery_of_a_swap_loses_nothing() {
         let disk = std::sync::Arc::new(rig.disk.clone()) as _;
         let home = rig.log.config().home(&disk, super::rig::DIR.as_ref(), rig.log.partition());
         drop(crate::swap::finish_interrupted(&home, rig.log.compaction_state(), 0));
-        (0..3).for_each(|_| check_recovered(rig.crashed(CrashKind::Power), COMPACTED));
+        for _ in 0..3 {
+            check_recovered(rig.crashed(CrashKind::Power), COMPACTED);
+        }
     }
 }
 
@@ -175,7 +177,9 @@ fn a_swap_of_a_deleted_segment_is_thrown_away() {
             rig.known.log_start = Some(1);
         }
     });
-    rig.log.tidy(rig.now()).jobs.into_iter().for_each(crate::StorageJob::run);
+    for job in rig.log.tidy(rig.now()).jobs {
+        job.run();
+    }
     assert_eq!(rig.crashed(CrashKind::Power).shape(), "a=2|b=1");
 }
 

@@ -36,7 +36,9 @@ fn is_mapped(rig: &Rig) -> bool {
 fn compacted(batches: &[&str]) -> Rig {
     let mut rig = Rig::new(1);
     rig.configure(|config, _| config.segment_bytes = 4 << 20);
-    batches.iter().for_each(|records| rig.append(By::Idempotent(7), records));
+    for records in batches.iter() {
+        rig.append(By::Idempotent(7), records);
+    }
     rig.seal();
     rig.pass();
     rig
@@ -75,14 +77,20 @@ fn batches_are_copied_only_around_a_run_and_within_a_limit() {
 #[test]
 fn a_small_fetch_gets_past_a_long_run_in_many_segments() {
     let mut rig = Rig::new(1);
-    (0..400).for_each(|producer| rig.append(By::Idempotent(producer), "h=1"));
+    for producer in 0..400 {
+        rig.append(By::Idempotent(producer), "h=1");
+    }
     rig.seal();
     rig.pass();
     assert!(rig.log.view().segments().len() > 40);
     assert_eq!(batches(&fetch(&rig, 0, 400, 1)), [(399, 1)]);
 
     let view = rig.log.view();
-    (0..2).for_each(|_| view.segments().iter().for_each(|segment| segment.forget_idle_index()));
+    for _ in 0..2 {
+        for segment in view.segments().iter() {
+            segment.forget_idle_index();
+        }
+    }
     let jobs = std::iter::from_fn(|| view.read_records(0, 400, 1, true).unwrap().cold).map(WarmJob::run);
     assert_eq!(jobs.take(100).count(), 2, "one job for the first segment, and one for the rest of the run");
 }
@@ -101,7 +109,9 @@ fn a_consumer_with_only_empty_batches_ahead_waits_if_records_follow() {
 fn markers_stay_between_the_empty_batches_of_aborted_transactions() {
     let mut rig = Rig::new(1);
     rig.append(By::Anonymous, "a=1");
-    (0..3).for_each(|_| rig.append(By::Transactional(7), "a=2"));
+    for _ in 0..3 {
+        rig.append(By::Transactional(7), "a=2");
+    }
     rig.end_transaction(7, Abort);
     rig.segment("b=1");
     rig.pass();

@@ -97,7 +97,9 @@ impl Rig {
 
     /// Appends the batches that `|` separates, commits them and seals the segment.
     pub(super) fn segment(&mut self, batches: &str) {
-        batches.split('|').for_each(|records| self.append(By::Anonymous, records));
+        for records in batches.split('|') {
+            self.append(By::Anonymous, records);
+        }
         self.seal();
     }
 
@@ -211,7 +213,9 @@ impl Rig {
             let slice = view.read(at, Offset::MAX, 1 << 20, true).unwrap();
             batches.extend(Walk::new(&slice.bytes).map(|walked| slice.bytes.slice(walked.position..walked.end())));
             at = slice.next;
-            slice.cold.into_iter().for_each(crate::WarmJob::run);
+            if let Some(job) = slice.cold {
+                job.run();
+            }
         }
         batches
     }

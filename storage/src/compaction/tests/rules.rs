@@ -186,7 +186,9 @@ fn a_marker_stays_as_long_as_a_batch_of_its_transaction() {
 fn a_copy_of_the_log_learns_its_producers() {
     let mut rig = Rig::new(1);
     rig.configure(|config, _| config.segment_bytes = 10_000);
-    (0..7).for_each(|_| rig.append(By::Idempotent(7), "a=1"));
+    for _ in 0..7 {
+        rig.append(By::Idempotent(7), "a=1");
+    }
     rig.end_transaction(8, Abort);
     rig.segment("a=2");
     for _ in 0..2 {

@@ -53,8 +53,14 @@ fn walk(seed: u64) {
     let mut random = Random::new(seed);
     rig.configure(|_, compaction| compaction.map_bytes = [96, 1 << 20][random.below(2)]);
     for _ in 0..12 {
-        (0..10).for_each(|_| disturb(&mut rig, &mut random));
-        rig.pass_with(|rig| (0..random.below(4) / 3).for_each(|_| disturb(rig, &mut random)));
+        for _ in 0..10 {
+            disturb(&mut rig, &mut random);
+        }
+        rig.pass_with(|rig| {
+            for _ in 0..random.below(4) / 3 {
+                disturb(rig, &mut random);
+            }
+        });
         rig.check();
         match random.below(4) {
             0 => rig = rig.crashed([CrashKind::Power, CrashKind::Process][random.below(2)]),
@@ -63,7 +69,9 @@ fn walk(seed: u64) {
         }
     }
     // Once nothing is open and all delays are over, each key has at most one record.
-    [7, 8].into_iter().for_each(|producer| rig.end_transaction(producer, Commit));
+    for producer in [7, 8] {
+        rig.end_transaction(producer, Commit);
+    }
     rig.segment("end=1");
     rig.configure(|_, compaction| {
         compaction.map_bytes = 1 << 20;

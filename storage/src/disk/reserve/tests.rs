@@ -229,7 +229,9 @@ fn users_get_space_for_a_write_into_an_allocated_range() {
     for (path, is_user) in [("qstate/qstate.1", true), ("topics/t-0/00000000000000000000.log", false)] {
         let guarded = Guarded::new(1);
         let file = guarded.create(path, 100).unwrap();
-        (0..2).for_each(|_| guarded.sim.inject(Fault::new(Operation::Write, 1).full()));
+        for _ in 0..2 {
+            guarded.sim.inject(Fault::new(Operation::Write, 1).full());
+        }
         assert_eq!(file.write_at(0, &[b"vote"]).is_ok(), is_user, "{path}");
         assert_eq!(guarded.reserve().missing_bytes() > 0, is_user, "{path}");
         assert!(guarded.reserve().is_disk_full());

@@ -66,7 +66,9 @@ impl State {
         {
             self.evict_after = reads.checked_sub(1);
             if reads == 0 {
-                self.inodes.values_mut().for_each(Inode::evict);
+                for inode in self.inodes.values_mut() {
+                    inode.evict();
+                }
             }
         }
         if let Some(limit) = self.plan.power_off_after {

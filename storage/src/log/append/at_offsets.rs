@@ -40,7 +40,9 @@ impl Log {
             let headers: Vec<_> = run.iter().map(|(header, _)| header.to_bytes()).collect();
             let parts = headers.iter().zip(run).flat_map(|(header, (_, payload))| [&header[..], *payload]);
             self.write(&parts.collect::<Vec<_>>(), size, now)?;
-            run.iter().for_each(|(header, payload)| self.publish_appended(header, payload, now));
+            for (header, payload) in run {
+                self.publish_appended(header, payload, now);
+            }
             rest = later;
         }
         Ok(())

@@ -12,7 +12,9 @@ fn known() -> RecoveryInput {
 fn harmed(harm: impl FnOnce(&SimDisk, &Path)) -> (Vec<Bytes>, SimDisk) {
     let disk = SimDisk::new(1, FaultPlan { write_back_percent: 0, ..FaultPlan::default() });
     let mut log = open_log(&disk, config());
-    (0..BATCHES).for_each(|offset| assert_eq!(log.append(valid(1_000, WALL), 1, now(0)).unwrap().base_offset, offset));
+    for offset in 0..BATCHES {
+        assert_eq!(log.append(valid(1_000, WALL), 1, now(0)).unwrap().base_offset, offset);
+    }
     flush(&mut log);
     let good = (0..BATCHES).map(|offset| log.view().read(offset, BATCHES, 1, true).unwrap().bytes).collect();
     let disk = disk.crash(CrashKind::Power);

@@ -31,7 +31,9 @@ fn retention_by_size_and_time_deletes_whole_segments_below_the_high_watermark() 
         );
         let due = log.maintain(now(70), log.log_end());
         assert_eq!(due.jobs.len(), 1, "one for all segments");
-        due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
+        for job in due.jobs {
+            job.run();
+        }
         let kept = [format!("{start:020}.log"), format!("{start:020}.snapshot")];
         assert_eq!(names(&disk), kept[usize::from(by_time)..]);
         assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 9);
@@ -50,7 +52,9 @@ fn an_active_segment_whose_records_were_deleted_is_removed() {
     assert!(log.maintain(now(6), 1).start.is_none(), "the log starts there already");
     let due = log.maintain(now(70), 1);
     assert_eq!(due.jobs.len(), 1);
-    due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
+    for job in due.jobs {
+        job.run();
+    }
     assert_eq!(names(&disk), ["00000000000000000001.snapshot"]);
     assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 1);
 }
@@ -144,7 +148,9 @@ fn the_copy_and_the_notes_of_the_start_are_written_once_the_disk_has_space() {
     for _ in 0..4 {
         log.append(valid(3000, WALL), 1, now(0)).expect("appends");
     }
-    log.prepare().into_iter().for_each(|job| log.prepared(job.run()));
+    if let Some(job) = log.prepare() {
+        log.prepared(job.run());
+    }
     disk.set_capacity(Some(0));
     log.snapshot_at(3).secure().expect("exists");
     log.raise_start(3, now(0).instant);
@@ -156,7 +162,9 @@ fn the_copy_and_the_notes_of_the_start_are_written_once_the_disk_has_space() {
     };
     assert_eq!(written(), (false, false));
     disk.set_capacity(None);
-    log.tidy(now(5)).jobs.into_iter().for_each(crate::StorageJob::run);
+    for job in log.tidy(now(5)).jobs {
+        job.run();
+    }
     assert_eq!(written(), (true, true));
 }
 

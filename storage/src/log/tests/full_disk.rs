@@ -5,7 +5,7 @@ use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome, Veri
 use super::*;
 use crate::check::{Severity, check_log};
 use crate::disk::reserve::tests::Guarded;
-use crate::{CompactionConfig, PassResult, StorageJob};
+use crate::{CompactionConfig, PassResult};
 
 const RECORD: usize = 20_000;
 
@@ -83,8 +83,12 @@ impl Rig {
     fn make_room(&mut self) {
         for _ in 0..3 {
             let due = self.log.maintain(now(20), self.log.log_end());
-            due.jobs.into_iter().for_each(StorageJob::run);
-            due.start.into_iter().for_each(|(start, _)| self.delete(start));
+            for job in due.jobs {
+                job.run();
+            }
+            if let Some((start, _)) = due.start {
+                self.delete(start);
+            }
         }
     }
 
@@ -104,7 +108,9 @@ impl Rig {
             let (slice, aborted) = view.read_committed(at, 23, 1, true).expect("readable");
             assert!(at != 21 || slice.cold.is_some() || aborted.len() == 1, "the aborted record passes");
             at = slice.next;
-            slice.cold.into_iter().for_each(crate::WarmJob::run);
+            if let Some(job) = slice.cold {
+                job.run();
+            }
         }
         let repeated = log.append(idempotent(), 2, now(20)).expect("a duplicate needs no space");
         assert_eq!((repeated.duplicate, repeated.base_offset), (true, 0));
@@ -156,7 +162,9 @@ fn a_power_loss_at_any_point_of_a_deletion_loses_nothing_else() {
 fn a_disk_with_room_keeps_whole_segments_and_the_delay() {
     let mut rig = Rig::new(1, LogConfig { retention_bytes: 190_000, ..large() });
     rig.guarded.sim.remove_file(Path::new("filler")).expect("removed");
-    (0..8).for_each(|_| rig.guarded.reserve().watch());
+    for _ in 0..8 {
+        rig.guarded.reserve().watch();
+    }
     rig.make_room();
     assert_eq!(rig.log.log_start(), 0);
     rig.delete(23);

@@ -3,7 +3,6 @@
 use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome};
 
 use super::*;
-use crate::flusher::StorageJob;
 use crate::segment::{Content, FileKind, file_name, read_whole, write_whole};
 
 const BATCH: u64 = 1_100;
@@ -15,7 +14,9 @@ fn points() -> LogConfig {
 }
 
 fn upkeep(log: &mut Log, at: Instant) {
-    log.upkeep(at).into_iter().for_each(StorageJob::run);
+    for job in log.upkeep(at) {
+        job.run();
+    }
 }
 
 /// Appends one batch. Each seventh offset aborts the transaction of the six before it.
@@ -175,7 +176,9 @@ fn the_snapshot_of_truncated_records_is_not_used() {
         let old = crate::producer_state::encode_snapshot(46, &log.producers);
         let truncation = log.truncate_to(45).expect("plans");
         log.apply_truncation(truncation).expect("truncates");
-        (45..48).for_each(|_| append(&mut log, 3));
+        for _ in 45..48 {
+            append(&mut log, 3);
+        }
         flush(&mut log);
         write_whole(&shared, Path::new(DIR), &file_name(46, FileKind::Snapshot), &old).expect("writes");
         if !has_point {
@@ -203,7 +206,9 @@ fn a_start_without_the_producers_checks_the_headers_that_it_replays() {
     let disk = sim();
     let mut log = filled(&disk, 47);
     log.clean_stop().expect("a job").run();
-    snapshots(&disk).iter().for_each(|at| disk.remove_file(&path(*at, FileKind::Snapshot)).expect("removes"));
+    for at in snapshots(&disk).iter() {
+        disk.remove_file(&path(*at, FileKind::Snapshot)).expect("removes");
+    }
     const PRODUCER_ID: u64 = 50;
     let position = log.active.position_of(20) + PRODUCER_ID;
     log.active.file().expect("opens").write_at(position, &[&[0x77]]).expect("damages");
@@ -296,7 +301,9 @@ fn a_point_that_is_slow_is_not_repeated() {
     let slow = log.upkeep(now(10).instant);
     assert!(log.upkeep(now(20).instant).is_empty());
     assert_eq!(log.upkeep_due(), now(30).instant);
-    slow.into_iter().for_each(StorageJob::run);
+    for job in slow {
+        job.run();
+    }
     assert_eq!(log.upkeep_due(), Instant::NEVER);
 }
 
@@ -312,7 +319,9 @@ fn a_broken_rule_of_recovery_points_is_noticed() {
         (Mutation::NoUpkeepRetry, an_idle_log_gets_its_point_when_a_full_disk_is_freed),
         (Mutation::NoUpkeepRetry, an_idle_log_repeats_a_point_that_has_failed_at_any_step),
     ];
-    rules.iter().for_each(|(_, test)| test());
+    for (_, test) in rules.iter() {
+        test();
+    }
     assert_noticed("a_broken_rule_of_recovery_points_is_noticed", &rules);
 }
 

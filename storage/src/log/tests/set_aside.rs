@@ -45,7 +45,9 @@ fn records_that_are_set_aside_survive_a_power_loss() {
     let disk = sim();
     let log = written(&disk);
     let job = log.set_aside(1);
-    (0..2).for_each(|_| job.run().expect("copied"));
+    for _ in 0..2 {
+        job.run().expect("copied");
+    }
     let read = |offset| log.view().read(offset, offset + 1, 1, true).expect("read").bytes;
     let batches: Vec<Bytes> = (1..6).map(read).collect();
     for after in (0..10).map(|_| disk.crash(CrashKind::Power)) {

@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use super::*;
-use crate::flusher::StorageJob;
 use crate::log::allocation::GROWTH_MAX;
 use crate::segment::SPARE;
 
@@ -21,7 +20,9 @@ fn append(log: &mut Log, bytes: usize, at: Now) {
 /// Lets the log be idle for as long as it has work.
 fn rest(log: &mut Log) {
     while log.upkeep_due() != Instant::NEVER {
-        log.upkeep(log.upkeep_due()).into_iter().for_each(StorageJob::run);
+        for job in log.upkeep(log.upkeep_due()) {
+            job.run();
+        }
     }
 }
 
@@ -44,7 +45,9 @@ fn millis(millis: u64) -> Now {
 fn a_log_that_grows_fast_rolls_without_an_allocation_and_gives_back_what_it_does_not_need() {
     let disk = sim();
     let mut log = open_log(&disk, config());
-    (0..3).for_each(|second| append(&mut log, 3000, now(second)));
+    for second in 0..3 {
+        append(&mut log, 3000, now(second));
+    }
     assert!(names(&disk).contains(&SPARE.to_owned()), "{:?}", names(&disk));
     let calls = || [Operation::Create, Operation::Allocate].map(|operation| disk.calls(operation));
     let before = calls();
@@ -55,7 +58,9 @@ fn a_log_that_grows_fast_rolls_without_an_allocation_and_gives_back_what_it_does
 
     append(&mut log, 3000, now(4));
     assert!(names(&disk).contains(&SPARE.to_owned()));
-    log.maintain(now(1000), 0).jobs.into_iter().for_each(StorageJob::run);
+    for job in log.maintain(now(1000), 0).jobs {
+        job.run();
+    }
     assert!(!names(&disk).contains(&SPARE.to_owned()), "{:?}", names(&disk));
     append(&mut log, 3000, now(1001));
     assert_eq!(log.log_end(), 6);
@@ -103,7 +108,9 @@ fn a_burst_gets_no_more_than_it_has_written_and_an_idle_log_gives_that_back() {
 fn an_idle_log_shrinks_its_segment_after_a_failed_attempt() {
     let disk = sim();
     let mut log = open_log(&disk, large());
-    (0..90).for_each(|at| append(&mut log, 100_000, millis(at)));
+    for at in 0..90 {
+        append(&mut log, 100_000, millis(at));
+    }
     flush(&mut log);
     let before = disk.calls(Operation::Truncate);
     disk.inject(Fault::new(Operation::Truncate, 1));
@@ -115,10 +122,14 @@ fn an_idle_log_shrinks_its_segment_after_a_failed_attempt() {
 fn an_idle_log_removes_its_spare_file_after_a_failed_attempt() {
     let disk = sim();
     let mut log = open_log(&disk, config());
-    (0..3).for_each(|second| append(&mut log, 3000, now(second)));
+    for second in 0..3 {
+        append(&mut log, 3000, now(second));
+    }
     flush(&mut log);
     disk.inject(Fault::new(Operation::Remove, 1).on(SPARE));
-    log.upkeep(now(12).instant).into_iter().for_each(StorageJob::run);
+    for job in log.upkeep(now(12).instant) {
+        job.run();
+    }
     assert!(names(&disk).contains(&SPARE.to_owned()));
     assert_eq!(log.upkeep_due(), now(22).instant);
     rest(&mut log);
@@ -137,7 +148,9 @@ fn a_trickle_of_records_neither_frees_nor_allocates_for_each() {
     for second in (100..1_000).step_by(30) {
         append(&mut log, 100, now(second));
         flush(&mut log);
-        log.upkeep(now(second + 29).instant).into_iter().for_each(StorageJob::run);
+        for job in log.upkeep(now(second + 29).instant) {
+            job.run();
+        }
     }
     assert_eq!(calls(), before);
 }
@@ -156,7 +169,9 @@ fn all_logs_share_one_budget_and_each_gets_a_part() {
     };
     let mut logs: Vec<Log> = (0..4).map(|number| open(number).expect("opens").0).collect();
     for at in 0..100 {
-        logs.iter_mut().for_each(|log| append(log, 100_000, millis(at)));
+        for log in logs.iter_mut() {
+            append(log, 100_000, millis(at));
+        }
         let ahead: u64 = logs.iter().map(|log| unused(&disk, log)).sum();
         let records: u64 = logs.iter().map(Log::size_bytes).sum();
         assert!(ahead <= (DISK - records) / 8, "{ahead} bytes ahead after {at} ms");
@@ -171,7 +186,9 @@ fn a_stop_gives_space_back_and_so_does_the_start_after_a_crash() {
     for stops in [true, false] {
         let disk = sim();
         let mut log = open_log(&disk, large());
-        (0..90).for_each(|at| append(&mut log, 100_000, millis(at)));
+        for at in 0..90 {
+            append(&mut log, 100_000, millis(at));
+        }
         flush(&mut log);
         assert!(unused(&disk, &log) > log.size_bytes() / 4);
         if stops {
@@ -190,7 +207,9 @@ fn a_stop_gives_space_back_and_so_does_the_start_after_a_crash() {
 fn a_truncated_log_gives_back_all_but_the_bytes_that_readers_may_hold() {
     let disk = sim();
     let mut log = open_log(&disk, large());
-    (0..90).for_each(|at| append(&mut log, 100_000, millis(at)));
+    for at in 0..90 {
+        append(&mut log, 100_000, millis(at));
+    }
     flush(&mut log);
     let held = log.size_bytes();
     let truncation = log.truncate_to(45).expect("plans");
@@ -203,7 +222,9 @@ fn a_truncated_log_gives_back_all_but_the_bytes_that_readers_may_hold() {
 fn a_corrupt_log_keeps_the_records_behind_the_corruption() {
     let disk = sim();
     let mut log = open_log(&disk, large());
-    (0..90).for_each(|at| append(&mut log, 100_000, millis(at)));
+    for at in 0..90 {
+        append(&mut log, 100_000, millis(at));
+    }
     flush(&mut log);
     let file = log.active.file().expect("opens");
     let len = file.len();
@@ -213,6 +234,8 @@ fn a_corrupt_log_keeps_the_records_behind_the_corruption() {
     let (mut log, recovery) = open_known(&disk, large(), &known);
     assert!(recovery.corruption.is_some());
     rest(&mut log);
-    log.maintain(now(1000), 0).jobs.into_iter().chain(log.clean_stop()).for_each(StorageJob::run);
+    for job in log.maintain(now(1000), 0).jobs.into_iter().chain(log.clean_stop()) {
+        job.run();
+    }
     assert_eq!(log.active.file().expect("opens").len(), len);
 }

@@ -69,7 +69,9 @@ fn finish(log: &mut Log) {
 /// Stops the log cleanly and opens it again.
 fn restart(disk: &SimDisk, mut log: Log) -> Log {
     finish(&mut log);
-    log.clean_stop().into_iter().for_each(crate::flusher::StorageJob::run);
+    if let Some(job) = log.clean_stop() {
+        job.run();
+    }
     let known = RecoveryInput { flushed: Some(log.log_end()), clean: true, ..RecoveryInput::default() };
     open_known(disk, small(), &known).0
 }
@@ -150,7 +152,9 @@ fn late_batches_and_markers_are_fenced() {
         (Mutation::TakeMarkerOfFormerCoordinator, a_former_coordinator_is_fenced),
         (Mutation::TakeMarkerOfSameEpoch, with_kip_890_a_marker_needs_a_higher_epoch),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("late_batches_and_markers_are_fenced", &stories);
 }
 

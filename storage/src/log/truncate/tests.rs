@@ -69,7 +69,11 @@ fn a_truncation_is_recorded_before_and_after() {
 fn a_truncated_file_keeps_its_length_for_earlier_readers() {
     let disk = sim();
     let mut log = ten(&disk);
-    let finish = |log: &mut Log| log.prepare().into_iter().for_each(|job| log.prepared(job.run()));
+    let finish = |log: &mut Log| {
+        if let Some(job) = log.prepare() {
+            log.prepared(job.run());
+        }
+    };
     finish(&mut log);
     let len = |base: Offset| disk.open(Path::new(&format!("topics/t-0/{base:020}.log")), 0).expect("opens").len();
     let held = log.view().read(9, 10, 1000, true).expect("reads").bytes.len() as u64;

@@ -35,7 +35,11 @@ pub(super) fn each_end_of_buffering_reaches_the_page_cache() {
         |rig| rig.logs[0].seal(now(0)),
         |rig| rig.logs[0].set_config(LogConfig { flush_messages: 2, ..config() }),
         |rig| rig.journal.release(tp(0), Offset::MAX).unwrap(),
-        |rig| (0..2).for_each(|_| rig.journal.buffers().unwrap().free_idle()),
+        |rig| {
+            for _ in 0..2 {
+                rig.journal.buffers().unwrap().free_idle();
+            }
+        },
     ];
     for (number, end) in ends.into_iter().enumerate() {
         let mut rig = Rig::new(1);
@@ -51,7 +55,9 @@ fn a_buffer_that_cannot_be_written_stops_its_log_and_loses_nothing() {
     let mut rig = Rig::new(2);
     rig.write(100).unwrap();
     // The checkpoint tries twice: for the write-back, and for the flush.
-    (0..2).for_each(|_| rig.disk.inject(Fault::new(Operation::Write, 1).on(&segment(0).to_string_lossy())));
+    for _ in 0..2 {
+        rig.disk.inject(Fault::new(Operation::Write, 1).on(&segment(0).to_string_lossy()));
+    }
     rig.journal.checkpoint().unwrap();
     assert_eq!([0, 1].map(|at| rig.logs[at].is_poisoned()), [true, false]);
     rig.survives();

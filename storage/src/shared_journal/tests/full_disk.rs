@@ -6,9 +6,13 @@ use crate::disk::reserve::tests::Guarded;
 /// Returns the disk of two logs whose last records are only in the journal, and their batches.
 fn lost_growth() -> (Guarded, Vec<Vec<Bytes>>) {
     let mut rig = Rig::on(Guarded::new(1).sim, 2);
-    (0..5).for_each(|_| rig.write(1_500).unwrap());
+    for _ in 0..5 {
+        rig.write(1_500).unwrap();
+    }
     let next = Guarded::starting(rig.disk.crash(CrashKind::Power));
-    (0..2).for_each(|at| next.sim.open(&segment(at), 0).unwrap().truncate(4_096).unwrap());
+    for at in 0..2 {
+        next.sim.open(&segment(at), 0).unwrap().truncate(4_096).unwrap();
+    }
     (next, rig.logs.iter().map(batches).collect())
 }
 
@@ -43,7 +47,9 @@ fn without_any_space_the_start_goes_on_and_the_logs_wait() {
 #[test]
 fn without_descriptors_the_logs_wait_too() {
     let (guarded, expected) = lost_growth();
-    (0..100).for_each(|_| guarded.sim.inject(Fault::new(Operation::Open, 1).on(".log").without_descriptors()));
+    for _ in 0..100 {
+        guarded.sim.inject(Fault::new(Operation::Open, 1).on(".log").without_descriptors());
+    }
     let rig = Rig::start(guarded.sim).unwrap();
     assert!(matches!(rig.open(1), Err(LogError::Disk(error)) if error.is_shortage()));
     rig.disk.withdraw(Operation::Open);
@@ -55,7 +61,9 @@ fn without_descriptors_the_logs_wait_too() {
 fn a_segment_that_cannot_be_opened_delays_only_its_log_and_needs_no_restart() {
     let (guarded, expected) = lost_growth();
     let fault = Fault::new(Operation::Open, 1).on(&segment(0).to_string_lossy());
-    (0..100).for_each(|_| guarded.sim.inject(fault.clone()));
+    for _ in 0..100 {
+        guarded.sim.inject(fault.clone());
+    }
     let (journal, replayed) = SharedJournal::open(&(Arc::new(guarded.sim.clone()) as _), OPTIONS, 100).unwrap();
     let rig = Rig { disk: guarded.sim, journal, replayed, logs: Vec::new() };
     assert!(crate::Failure::new(crate::Activity::Opening, rig.open(0).unwrap_err()).is_passing());

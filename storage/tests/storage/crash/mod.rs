@@ -88,7 +88,9 @@ fn a_broken_rule_of_the_shared_journal_is_caught() {
     use Mutation as M;
     let commit = [M::JournalNotFlushed, M::JournalNameNotSynced, M::JournalUnnamedSegment, M::JournalPartOfFlush];
     let later = [M::CheckpointWithoutFlush, M::JournalClearedInCache, M::TruncateWithEntries, M::NoReplay];
-    commit.into_iter().chain(later).for_each(is_caught);
+    for mutation in commit.into_iter().chain(later) {
+        is_caught(mutation);
+    }
 }
 
 #[test]

@@ -165,7 +165,9 @@ impl World {
                 let path = if self.journal.max_bytes > 0 && self.chance.one_in(3) { "journal/" } else { ".log" };
                 self.disk.inject(millrace_storage::Fault::new(millrace_storage::Operation::Flush, 1).on(path));
             }
-            log.upkeep(self.now.instant).into_iter().for_each(millrace_storage::StorageJob::run);
+            for job in log.upkeep(self.now.instant) {
+                job.run();
+            }
             match self.step(&mut log) {
                 Ok(()) if log.is_poisoned() => break,
                 Ok(()) => {}

@@ -20,7 +20,9 @@ impl Cluster {
 
     /// Blocks all links of broker `at` if `up` is false, and restores them if it is true.
     pub fn isolate(&mut self, at: usize, up: bool) {
-        (0..self.nodes.len()).filter(|other| *other != at).for_each(|other| self.link(at, other, up));
+        for other in (0..self.nodes.len()).filter(|other| *other != at) {
+            self.link(at, other, up);
+        }
     }
 
     /// Ends every fault.

@@ -12,10 +12,14 @@ impl Cluster {
     #[must_use]
     pub fn mirror(mut self) -> Self {
         let brokers = 0..self.membership.first.voters.len();
-        brokers.clone().for_each(|at| self.crash(at, CrashKind::Power));
+        for at in brokers.clone() {
+            self.crash(at, CrashKind::Power);
+        }
         self.membership.first = Configuration::of_generation(1, self.membership.first.voters.clone());
         self.membership.replication.origin = Origin::Mirror;
-        brokers.for_each(|at| self.start(at));
+        for at in brokers {
+            self.start(at);
+        }
         self.run(1_000);
         self
     }

@@ -83,7 +83,9 @@ fn a_forced_configuration_takes_the_cut_of_its_leader() {
     cluster.promote(0);
     cluster.write("own");
     cluster.run(100);
-    (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
+    for at in 0..3 {
+        cluster.crash(at, CrashKind::Power);
+    }
     cluster.start(4);
     wait_out(&mut cluster);
     assert_eq!(cut(&cluster, 4), None);

@@ -29,7 +29,9 @@ pub(super) fn a_retry_succeeds_and_a_refusal_uses_no_sequence() {
 #[test]
 pub(super) fn no_answer_rests_on_uncommitted_records() {
     let mut store = KvStore::new(3);
-    (0..3).for_each(|at| store.cluster.nodes[at].hold = at != store.at);
+    for at in 0..3 {
+        store.cluster.nodes[at].hold = at != store.at;
+    }
     let winner = store.cluster.call(store.at, produce(keyed("k=1 expected.offset=0"), Acks::Leader, Instant::NEVER));
     let calls = [winner, store.send("k=2 expected.key.offset=-1"), store.send_list(), store.send("k=3")];
     store.expect_silence(100);
@@ -86,7 +88,9 @@ fn waiting_answers_are_bounded_in_number_bytes_and_time() {
 fn a_page_ends_with_its_prefix_its_limit_or_its_size() {
     let mut store = KvStore::new(1);
     store.write("a=, b=, b1=, b2=, c=", "at 0");
-    (5..8).for_each(|at| store.write(&format!("d{at}={}", "x".repeat(600_000)), &format!("at {at}")));
+    for at in 5..8 {
+        store.write(&format!("d{at}={}", "x".repeat(600_000)), &format!("at {at}"));
+    }
     store.write(&(0..10_001).map(|n| format!("e{n:05}=")).collect::<Vec<_>>().join(", "), "at 8");
     for (query, revisions, has_more) in [
         (Query::key("b".into()), 1..2, false),

@@ -19,7 +19,9 @@ fn small_segments() -> LogConfig {
 #[test]
 pub(super) fn requests_wait_for_the_load_from_a_cold_disk() {
     let mut store = KvStore::of(Cluster::new(1, 1, small_segments(), 1));
-    (0..9).for_each(|at| store.write(&format!("k={at}"), &format!("at {at}")));
+    for at in 0..9 {
+        store.write(&format!("k={at}"), &format!("at {at}"));
+    }
     store.restart();
     let memory = store.cluster.memory(0);
     memory.cold.store(true, Ordering::Relaxed);
@@ -51,7 +53,9 @@ pub(super) fn truncated_records_leave_the_index() {
 #[test]
 pub(super) fn a_load_begins_again_when_unread_tombstones_are_removed() {
     let mut store = KvStore::of(Cluster::new(1, 1, LogConfig { conditional: None, ..small_segments() }, 1));
-    ["a=1", "a", "b=1", "c=1"].iter().zip(0..).for_each(|(records, at)| store.write(records, &format!("at {at}")));
+    for (records, at) in ["a=1", "a", "b=1", "c=1"].iter().zip(0..) {
+        store.write(records, &format!("at {at}"));
+    }
     store.cluster.run(100);
     store.configure(small_segments());
     let Some(Work::Job(_, load)) = store.cluster.nodes[0].storage.work.pop_back() else { panic!("no load") };
@@ -97,7 +101,9 @@ fn an_unchecked_record_cannot_claim_an_offset_outside_its_batch() {
 fn a_load_finds_corruption_and_goes_on_after_the_repair() {
     for brokers in [1, 3] {
         let mut store = KvStore::of(Cluster::new(1, brokers, LogConfig { conditional: None, ..small_segments() }, 1));
-        ["a=1", "b=1", "c=1"].iter().zip(0..).for_each(|(records, at)| store.write(records, &format!("at {at}")));
+        for (records, at) in ["a=1", "b=1", "c=1"].iter().zip(0..) {
+            store.write(records, &format!("at {at}"));
+        }
         let file = log_file(&dir(&store.cluster), 1);
         store.cluster.nodes[store.at].storage.disk.flip_bit(&file, 68, 0).unwrap();
         store.configure(small_segments());
@@ -111,7 +117,9 @@ fn a_load_finds_corruption_and_goes_on_after_the_repair() {
 fn a_full_index_takes_only_batches_that_need_no_more_room() {
     let mut store = KvStore::of(Cluster::new(1, 1, config(196), 1));
     store.write("a=1, b=1", "at 0");
-    ["c=1", "a=12", "a=1 lease.ms=100"].iter().for_each(|records| store.write(records, "Full(196)"));
+    for records in ["c=1", "a=12", "a=1 lease.ms=100"].iter() {
+        store.write(records, "Full(196)");
+    }
     store.configure(config(180));
     store.write("a, c=1, b=2", "at 2");
     store.configure(config(100));
@@ -130,8 +138,12 @@ pub(super) fn keys_within_the_limit_load_whatever_their_history() {
         let mut store = KvStore::of(Cluster::new(1, 1, config(64 << 20), 1));
         let value = "v".repeat(900_000);
         store.write("a=1, z=1 lease.ms=60000", "at 0");
-        (0..count).for_each(|at| store.write(&format!("k{at}={value}"), &format!("at {}", 2 + at)));
-        (0..count).for_each(|at| store.write(&format!("k{at}"), &format!("at {}", 2 + count + at)));
+        for at in 0..count {
+            store.write(&format!("k{at}={value}"), &format!("at {}", 2 + at));
+        }
+        for at in 0..count {
+            store.write(&format!("k{at}"), &format!("at {}", 2 + count + at));
+        }
         store.write("k9=1", &format!("at {}", 2 + 2 * count));
         let keys = store.list();
         let bytes = store.cluster.view(0).key_bytes();

@@ -40,7 +40,9 @@ pub(super) fn no_token_repeats_after_a_forced_recovery() {
     store.cluster.run(100);
     store.cluster.isolate(survivor, false);
     store.write("lock=old expected.key.offset=-1 lease.ms=60000", "at 1");
-    (0..3).filter(|at| *at != survivor).for_each(|at| store.cluster.crash(at, CrashKind::Power));
+    for at in (0..3).filter(|at| *at != survivor) {
+        store.cluster.crash(at, CrashKind::Power);
+    }
     wait_out(&mut store.cluster);
     let me = broker(&store.cluster, survivor);
     force(&mut store.cluster, survivor, &[me]).unwrap();
@@ -106,8 +108,12 @@ pub(super) fn every_later_leader_knows_of_an_unclean_election() {
     let mut store = KvStore::of(Cluster::new(1, 3, LogConfig { flush_messages: 100, ..config(4 << 20) }, 1));
     store.write("a=1", "at 0");
     let before = store.cluster.view(store.at).epoch();
-    (0..3).for_each(|at| store.cluster.crash(at, CrashKind::Power));
-    (0..3).for_each(|at| store.cluster.start(at));
+    for at in 0..3 {
+        store.cluster.crash(at, CrashKind::Power);
+    }
+    for at in 0..3 {
+        store.cluster.start(at);
+    }
     store.cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     store = KvStore::of(store.cluster);
     assert!(i64::from(store.cluster.view(store.at).epoch() - before) >= millrace_types::SKIPPED_EPOCHS);

@@ -127,8 +127,12 @@ fn a_forced_recovery_brings_the_older_value_back_everywhere() {
     copies.cluster.crash(survivor, CrashKind::Process);
     copies.put("k", Some("given up"));
     copies.pad(5);
-    [one, other].into_iter().for_each(|at| copies.compact(at));
-    [one, other].into_iter().for_each(|at| copies.cluster.crash(at, CrashKind::Process));
+    for at in [one, other] {
+        copies.compact(at);
+    }
+    for at in [one, other] {
+        copies.cluster.crash(at, CrashKind::Process);
+    }
     copies.cluster.start(survivor);
     copies.cluster.run(u64::try_from(FORCE_TIMEOUT.as_millis()).expect("small") + 100);
     let voters = vec![copies.cluster.nodes[survivor].storage.me().key.broker];
@@ -161,7 +165,9 @@ fn followers_and_learners_copy_compacted_logs() {
         (Mutation::ForgetSourceCompaction, a_learner_knows_what_its_source_had_removed),
         (Mutation::ServeAfterRemoval, a_delayed_response_does_not_skip_a_removed_tombstone),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("followers_and_learners_copy_compacted_logs", &stories);
 }
 

@@ -16,7 +16,9 @@ fn purged_in_absence(write: impl Fn(&mut Copies)) -> (Copies, usize) {
     write(&mut copies);
     copies.put("k", None);
     copies.pad(9);
-    [first, second].into_iter().for_each(|at| copies.purge(at));
+    for at in [first, second] {
+        copies.purge(at);
+    }
     (copies, away)
 }
 
@@ -45,7 +47,9 @@ fn copy_goes_on(write: impl Fn(&mut Copies), interrupt: impl Fn(&mut Copies, usi
     let (mut copies, away) = purged_in_absence(write);
     let others: Vec<_> = (0..3).filter(|at| *at != away).collect();
     begin_copy(&mut copies, away);
-    others.iter().for_each(|at| copies.set_compaction(*at, true));
+    for at in others.iter() {
+        copies.set_compaction(*at, true);
+    }
     for round in 0..4 {
         interrupt(&mut copies, away);
         copies.put(&format!("gone{round}"), None);
@@ -186,6 +190,8 @@ fn a_copy_begins_again_if_it_may_need_what_the_leader_has_removed() {
         (Mutation::ResumeInTransaction, a_copy_inside_a_transaction_begins_again_under_another_leader),
         (Mutation::OverrateCleanPrefix, a_copy_is_only_as_clean_as_each_of_its_sources),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("a_copy_begins_again_if_it_may_need_what_the_leader_has_removed", &stories);
 }

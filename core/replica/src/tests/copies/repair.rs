@@ -79,7 +79,9 @@ fn a_borrowed_value_is_compacted_before_its_tombstone_goes() {
 fn a_repair_begins_again_with_another_repair_source() {
     let mut copies = deleted();
     let (leader, hurt, other) = copies.roles();
-    [hurt, other].into_iter().for_each(|at| copies.purge(at));
+    for at in [hurt, other] {
+        copies.purge(at);
+    }
     copies.corrupt(hurt, 0);
     let dir = dir(&copies.cluster);
     let is_found = |cluster: &Cluster| !cluster.view(hurt).log.quarantined().is_empty();
@@ -106,7 +108,9 @@ fn a_repair_from_another_compaction_keeps_deleted_keys_deleted() {
         (Mutation::StayCleanAfterRepair, a_borrowed_value_is_compacted_before_its_tombstone_goes),
         (Mutation::RepairFromAnySource, a_repair_begins_again_with_another_repair_source),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("a_repair_from_another_compaction_keeps_deleted_keys_deleted", &stories);
 }
 

@@ -74,7 +74,9 @@ impl Walk {
             88..91 => self.reconnect(),
             91..95 => {
                 let to = cluster.nodes[at].storage.me().key;
-                cluster.leader().into_iter().for_each(|leader| cluster.step(leader, ReplicaEvent::Transfer { to }));
+                if let Some(leader) = cluster.leader() {
+                    cluster.step(leader, ReplicaEvent::Transfer { to });
+                }
             }
             95..97 if is_calm && (0..3).all(|at| cluster.runs(at)) && cluster.agree() => self.corrupt(at),
             _ => cluster.run(RETENTION),
@@ -86,7 +88,9 @@ impl Walk {
     }
 
     fn reconnect(&mut self) {
-        (0..3).for_each(|at| self.copies.cluster.isolate(at, true));
+        for at in 0..3 {
+            self.copies.cluster.isolate(at, true);
+        }
     }
 
     fn corrupt(&mut self, at: usize) {

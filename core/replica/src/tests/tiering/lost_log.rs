@@ -15,7 +15,9 @@ fn the_loss_of_all_records_is_reported_until_their_objects_are_deleted() {
         stage.cluster.isolate(survivor, false);
         stage.settle();
         stage.write("lost", 5);
-        (1..3).for_each(|step| stage.cluster.crash((survivor + step) % 3, CrashKind::Power));
+        for step in 1..3 {
+            stage.cluster.crash((survivor + step) % 3, CrashKind::Power);
+        }
         wait_out(&mut stage.cluster);
         let me = broker(&stage.cluster, survivor);
         let before = stage.store.objects.clone();

@@ -53,7 +53,9 @@ fn allow_giving_up(stage: &mut Stage) {
 
 /// Runs past the timeout of the store, and the pause of a repair.
 fn wait(stage: &mut Stage) {
-    (0..7).for_each(|_| stage.settle());
+    for _ in 0..7 {
+        stage.settle();
+    }
 }
 
 #[test]
@@ -85,7 +87,9 @@ fn a_corrupt_range_at_the_end_waits_for_the_store_and_is_repaired() {
                 disk.flip_bit(&file, 4 * BATCH + 100, 1).expect("there");
             });
         }
-        (0..replicas).for_each(|at| stage.cluster.start(at));
+        for at in 0..replicas {
+            stage.cluster.start(at);
+        }
         wait(&mut stage);
         assert!(stage.log(0).has_corrupt_range());
         stage.resume();
@@ -101,7 +105,9 @@ fn only_the_batch_that_the_store_lacks_too_is_given_up() {
     let mut values = stage.cluster.values(0);
     let lost = place().data(stage.objects()[2].0.name);
     stage.store.objects.remove(&lost);
-    (1..4).for_each(|batch| flip(&stage, batch * BATCH + 100));
+    for batch in 1..4 {
+        flip(&stage, batch * BATCH + 100);
+    }
     allow_giving_up(&mut stage);
     wait(&mut stage);
     values.remove(2);

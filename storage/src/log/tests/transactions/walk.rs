@@ -51,7 +51,9 @@ impl Walk {
     fn restart(&mut self, kind: i64) {
         if kind == 0 {
             finish(&mut self.log);
-            self.log.clean_stop().into_iter().for_each(crate::flusher::StorageJob::run);
+            if let Some(job) = self.log.clean_stop() {
+                job.run();
+            }
         } else if kind == 1 {
             for name in names(&self.disk).iter().filter(|name| !name.contains(".log")).step_by(3) {
                 self.disk.remove_file(&Path::new(DIR).join(name)).expect("removes");
@@ -59,7 +61,9 @@ impl Walk {
         }
         let known = RecoveryInput { flushed: Some(self.log.flushed_offset()), clean: true, ..RecoveryInput::default() };
         let (mut log, recovery) = open_known(&self.disk, small(), &known);
-        recovery.flush.into_iter().for_each(|work| work.run().expect("flushes"));
+        if let Some(work) = recovery.flush {
+            work.run().expect("flushes");
+        }
         log.flushed(log.log_end());
         self.exact_from = log.log_end();
         self.log = log;
@@ -107,7 +111,9 @@ impl Walk {
         let mut seen = Vec::new();
         while from < view.last_stable_offset() {
             let (slice, mut aborted) = view.read_committed(from, view.last_stable_offset(), 200, true).expect("reads");
-            slice.cold.into_iter().for_each(crate::view::WarmJob::run);
+            if let Some(job) = slice.cold {
+                job.run();
+            }
             let mut rest = slice.bytes;
             let mut skipped = BTreeSet::new();
             while let Ok(header) = BatchHeader::parse(&rest) {
