@@ -19,6 +19,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::WriteGuarantee;
 use super::mmap::OldDescription;
+use super::send::MappedFile;
 
 /// An eviction pass examines at most `max(2 * files to close, CHECKS_MIN)` files. This limit keeps opening a file cheap
 /// even when many cached files are in use and cannot be closed.
@@ -239,11 +240,6 @@ impl Descriptor {
         Some(Box::new((counted, self.file().ok()?)))
     }
 
-    /// Returns the file if it is open, and waits for nothing.
-    pub(super) fn open_file(&self) -> Option<Arc<fs::File>> {
-        self.slot.try_lock()?.file.clone()
-    }
-
     /// Returns the open file, reopening it if the cache has closed it.
     pub(super) fn file(self: &Arc<Self>) -> io::Result<Arc<fs::File>> {
         self.touched.store(true, Ordering::Relaxed);
@@ -315,6 +311,12 @@ impl Descriptor {
         *file = None;
         self.all.count.fetch_sub(1, Ordering::Relaxed);
         true
+    }
+}
+
+impl MappedFile for Descriptor {
+    fn open_file(&self) -> Option<Arc<fs::File>> {
+        self.slot.try_lock()?.file.clone()
     }
 }
 

@@ -16,14 +16,13 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, Once, OnceLock, Weak};
 
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 use parking_lot::Mutex;
 
-use super::descriptors::Descriptor;
-use super::send;
+use super::send::{self, MappedFile};
 use super::touched::Touched;
 use crate::platform::is_linux;
 
@@ -106,12 +105,12 @@ pub(crate) struct Mapping {
 
 impl Mapping {
     /// Maps the first `len` bytes of `file`. `len` may exceed the file's length, but bytes past the end of the file
-    /// must not be read.
-    pub(super) fn new(file: &Arc<Descriptor>, len: usize, path: &Path) -> io::Result<Arc<Self>> {
-        let raw = MmapOptions::new().len(len).map_raw_read_only(&*file.file()?)?;
+    /// must not be read. `owner` supplies the file when mapped bytes are sent to a socket.
+    pub(super) fn new(file: &fs::File, owner: Weak<dyn MappedFile>, len: usize, path: &Path) -> io::Result<Arc<Self>> {
+        let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
         let start = raw.as_ptr() as usize;
         let slot = register(start..start + raw.len(), path);
-        send::mapped(start, raw.len(), Arc::downgrade(file));
+        send::mapped(start, raw.len(), owner);
         MAPPED.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(Self { raw, slot, touched: Touched::new(len) }))
     }

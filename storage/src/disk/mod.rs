@@ -21,6 +21,7 @@
 mod contract;
 mod descriptors;
 mod error;
+mod mapping_slot;
 mod mmap;
 mod overlay;
 mod read_ahead;
@@ -35,6 +36,7 @@ mod whole;
 
 pub use contract::{DirEntry, Disk, File, FileRef, Space, WriteGuarantee};
 pub use error::DiskError;
+pub use mapping_slot::release_idle_mappings;
 pub use mmap::mapped_count;
 pub use overlay::OverlayDisk;
 pub(crate) use read_ahead::{ReadAhead, load_short_end, read_around_errors, unreadable_pages};
@@ -42,6 +44,6 @@ pub use real::RealDisk;
 pub use reserve::{RESERVE_DIR, Reserve, STAGED_RECORDS};
 pub use send::send_mapped;
 pub use sim::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
-pub use touched::{mapped_bytes, release_idle_mappings};
+pub use touched::mapped_bytes;
 pub use usage::UsageCount;
 pub(crate) use whole::write_durably;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rustix::fs as sys;
 
 use super::descriptors::{self, Descriptor, Descriptors};
-use super::real_file::RealFile;
+use super::real_file::{RealFile, retry};
 use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 use crate::platform::{self, CopyOnWrite};
 
@@ -60,16 +60,6 @@ impl RealDisk {
         }
         let error = io::Error::new(io::ErrorKind::InvalidInput, "the path leaves the data directory");
         Err(DiskError::io(path, "resolve", error))
-    }
-}
-
-/// Repeats a system call that was interrupted by a signal.
-pub(super) fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> io::Result<T> {
-    loop {
-        match call() {
-            Err(rustix::io::Errno::INTR) => {}
-            result => return result.map_err(io::Error::from),
-        }
     }
 }
 

@@ -15,9 +15,8 @@ use rustix::io::{Errno, pwritev};
 use smallvec::SmallVec;
 
 use super::descriptors::Descriptor;
+use super::mapping_slot::MappingSlot;
 use super::mmap::{self, Mapping};
-use super::real::retry;
-use super::touched::MappingSlot;
 use super::{DiskError, File, WriteGuarantee};
 
 /// Maximum number of slices in one `pwritev` (`UIO_MAXIOV`).
@@ -60,7 +59,9 @@ impl RealFile {
     fn map(&self) -> Result<Arc<Mapping>, DiskError> {
         let len = usize::try_from(self.map_len.max(self.len()))
             .map_err(|error| self.failed("mmap")(io::Error::new(io::ErrorKind::InvalidInput, error)))?;
-        Mapping::new(&self.descriptor, len, &self.path).map_err(self.failed("mmap"))
+        let file = self.descriptor.file().map_err(self.failed("mmap"))?;
+        let owner = Arc::downgrade(&self.descriptor);
+        Mapping::new(&file, owner, len, &self.path).map_err(self.failed("mmap"))
     }
 
     /// Returns a mapping that covers `range`, of which the caller touches at most the first `touches` bytes.
@@ -248,5 +249,15 @@ impl File for RealFile {
         }
         let found = self.mapped_range(&range, usize::MAX);
         found.is_ok_and(|(mapping, mapped)| mapping.is_resident(mapped).unwrap_or(false))
+    }
+}
+
+/// Repeats a system call that was interrupted by a signal.
+pub(super) fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> io::Result<T> {
+    loop {
+        match call() {
+            Err(rustix::io::Errno::INTR) => {}
+            result => return result.map_err(io::Error::from),
+        }
     }
 }

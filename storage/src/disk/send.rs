@@ -3,18 +3,26 @@
 //! Responses are plain `Bytes` all the way to the socket. Their address tells whether they are part of a file.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
 
-use super::descriptors::Descriptor;
+/// A mapped file, whose descriptor may be closed for a while.
+pub(super) trait MappedFile: Send + Sync {
+    /// Returns the file if it is open, and waits for nothing.
+    fn open_file(&self) -> Option<Arc<fs::File>>;
+}
 
-/// The length and file of each mapping, by its address.
-static FILES: RwLock<BTreeMap<usize, (usize, Weak<Descriptor>)>> = RwLock::new(BTreeMap::new());
+/// The length of a mapping, and its file.
+type Mapped = (usize, Weak<dyn MappedFile>);
 
-pub(super) fn mapped(address: usize, len: usize, file: Weak<Descriptor>) {
+/// The mappings by their addresses.
+static FILES: RwLock<BTreeMap<usize, Mapped>> = RwLock::new(BTreeMap::new());
+
+pub(super) fn mapped(address: usize, len: usize, file: Weak<dyn MappedFile>) {
     FILES.write().insert(address, (len, file));
 }
 

@@ -14,8 +14,8 @@ use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
 use super::cost::Costs;
-use super::handle::Gate;
 use super::job::JobCallback;
+use super::queues::{FlushMessage, Gate};
 use super::sleep::receive;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
@@ -33,12 +33,6 @@ const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_TASKS: usize = 1024;
 /// After a group of so many logs the thread yields before it sleeps, so that the arbiters fill the next one.
 const BUSY_GROUP: usize = 4;
-
-/// Wakes the group commit, which then takes all waiting jobs.
-pub(super) enum FlushMessage {
-    Waiting,
-    Stop,
-}
 
 /// The flush of one log, with its callback and its ticket.
 type Job = (TopicPartition, FlushWork, (JobCallback, u64));

@@ -5,47 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::{Sender, TrySendError};
 use millrace_types::TopicPartition;
-use parking_lot::Mutex;
 
-use super::group::FlushMessage;
 use super::job::{FlushJob, JobCallback, QueueFull, StorageJob};
+use super::queues::{FlushMessage, JobMessage, Queues};
 use super::stats::StorageStats;
-use super::threads::RunningThreads;
-use super::waiting::WaitingFlushes;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
 use crate::flush_work::FlushWork;
 use crate::shared_journal::SharedJournal;
 use crate::wal;
-
-/// A message in the queue of the disk threads or the background threads.
-pub(super) enum JobMessage {
-    Job(StorageJob),
-    Stop,
-}
-
-/// Hands out tickets, which order jobs across all queues: a job that was sent earlier has a lower ticket.
-#[derive(Default)]
-pub(super) struct Gate {
-    closed: bool,
-    tickets: u64,
-    /// The flushes for the next group, each with its ticket.
-    pub(super) flushes: WaitingFlushes<(JobCallback, u64)>,
-}
-
-/// The queues of the storage threads.
-pub(super) struct Queues {
-    pub(super) gate: Arc<Mutex<Gate>>,
-    /// Wakes the group commit when the first flush waits.
-    pub(super) flushes: Sender<FlushMessage>,
-    pub(super) flush_capacity: usize,
-    pub(super) wal_writes: Sender<WalMessage>,
-    pub(super) jobs: Sender<JobMessage>,
-    pub(super) background: Sender<JobMessage>,
-    pub(super) stats: Arc<StorageStats>,
-    pub(super) journal: SharedJournal,
-    pub(super) running: Mutex<Option<RunningThreads>>,
-}
 
 /// Sends jobs to the storage threads. Clones share the threads, which end with [`StorageHandle::stop`] or when the last
 /// handle is dropped.

@@ -16,6 +16,7 @@ mod cost;
 mod group;
 mod handle;
 mod job;
+mod queues;
 mod sleep;
 mod stats;
 #[cfg(test)]

@@ -11,12 +11,13 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use parking_lot::Mutex;
 
 use super::cost::Costs;
-use super::group::{FlushMessage, GroupCommit, Helpers};
-use super::handle::{Gate, JobMessage, Queues, StorageHandle};
+use super::group::{GroupCommit, Helpers};
+use super::handle::StorageHandle;
 use super::job::StorageJob;
+use super::queues::{Gate, JobMessage, Queues, RunningThreads};
 use super::sleep::receive;
 use super::stats::StorageStats;
-use super::wal::{SharedWal, WalMessage};
+use super::wal::SharedWal;
 use crate::disk::DiskError;
 use crate::shared_journal::SharedJournal;
 use crate::wal::Wal;
@@ -52,15 +53,6 @@ impl Default for StorageOptions {
 #[derive(Debug)]
 pub struct StorageThreads {
     handle: StorageHandle,
-}
-
-/// The threads to join at a stop.
-pub(super) struct RunningThreads {
-    flush: Vec<JoinHandle<()>>,
-    wal: JoinHandle<()>,
-    disk: Vec<JoinHandle<()>>,
-    background: Vec<JoinHandle<()>>,
-    pub(super) shared_wal: Arc<SharedWal>,
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
@@ -138,31 +130,6 @@ impl StorageThreads {
     /// As [`StorageHandle::stop`].
     pub fn stop(self) -> Result<(), DiskError> {
         self.handle.stop()
-    }
-}
-
-impl RunningThreads {
-    /// Stops each thread before the threads that it hands work to: first the disk and background threads, then the
-    /// group commit, then the WAL thread.
-    pub(super) fn stop(self, queues: &Queues) -> Result<(), DiskError> {
-        // A send or a join fails only when the thread has ended already. Then there is nothing to drain.
-        for _ in &self.disk {
-            let _ = queues.jobs.send(JobMessage::Stop);
-        }
-        for _ in &self.background {
-            let _ = queues.background.send(JobMessage::Stop);
-        }
-        for thread in self.disk.into_iter().chain(self.background) {
-            drop(thread.join());
-        }
-        let _ = queues.flushes.send(FlushMessage::Stop);
-        for thread in self.flush {
-            drop(thread.join());
-        }
-        let _ = queues.wal_writes.send(WalMessage::Stop);
-        drop(self.wal.join());
-        let emptied = queues.journal.close();
-        self.shared_wal.close().and(emptied)
     }
 }
 

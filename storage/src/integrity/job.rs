@@ -4,23 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::check::check;
 use super::next_intact::next_intact;
-use super::read_for_repair::{find_intact, is_quarantined};
+use super::read_for_repair::{find_intact, is_quarantined, read_intact};
 use super::{CorruptRange, Rebuild, RebuildStep, Scrubber, SegmentRepair};
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
-use crate::view::{LogView, Slice};
-
-/// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still
-/// returned whole.
-pub(crate) const REPAIR_READ: usize = 1 << 20;
-/// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
-const MAX_WARM_ROUNDS: usize = 2;
+use crate::view::LogView;
 
 /// The position of the scrub: a batch of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -236,31 +229,6 @@ impl IntegrityJob {
             }
         }
     }
-}
-
-/// Reads about 1 MiB of intact batches.
-pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> Bytes {
-    for _ in 0..=MAX_WARM_ROUNDS {
-        match view.read_kept(from, upto, REPAIR_READ, true) {
-            Ok(Slice { cold: Some(job), .. }) => job.run(),
-            // The first batch may begin below `from`, if the requesting replica's log start offset lies inside that
-            // batch. Below this log's own start offset, a batch without records is not sent. It may be a placeholder
-            // that an earlier repair wrote in place of deleted records.
-            Ok(slice)
-                if slice.first <= from
-                    && BatchHeader::parse(&slice.bytes)
-                        .is_ok_and(|first| first.records > 0 || from >= view.local_start()) =>
-            {
-                return slice.bytes;
-            }
-            Ok(_) => return Bytes::new(),
-            Err(error) => {
-                tracing::warn!(from, %error, "cannot read records for the repair of another replica");
-                return Bytes::new();
-            }
-        }
-    }
-    Bytes::new()
 }
 
 fn check_range(

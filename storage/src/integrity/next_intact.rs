@@ -5,7 +5,7 @@ use millrace_protocol::HEADER_LEN;
 use millrace_types::Offset;
 
 use super::check::verify;
-use super::job::{REPAIR_READ, read_intact};
+use super::read_for_repair::{REPAIR_READ, read_intact};
 use crate::disk::{DiskError, read_around_errors};
 use crate::intact_runs::intact_runs;
 use crate::segment::Walk;

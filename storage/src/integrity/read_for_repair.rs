@@ -1,4 +1,4 @@
-//! Finds an intact batch within a corrupt range for another replica, for which it may be the last good copy.
+//! Reads intact batches for a repair. Even one within a corrupt range may be the last good copy for another replica.
 
 use bytes::Bytes;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
@@ -7,7 +7,38 @@ use millrace_types::Offset;
 use super::check::verify;
 use crate::corruption::possible_batches;
 use crate::disk::read_around_errors;
-use crate::view::LogView;
+use crate::view::{LogView, Slice};
+
+/// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still
+/// returned whole.
+pub(crate) const REPAIR_READ: usize = 1 << 20;
+/// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
+const MAX_WARM_ROUNDS: usize = 2;
+
+/// Reads about 1 MiB of intact batches.
+pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> Bytes {
+    for _ in 0..=MAX_WARM_ROUNDS {
+        match view.read_kept(from, upto, REPAIR_READ, true) {
+            Ok(Slice { cold: Some(job), .. }) => job.run(),
+            // The first batch may begin below `from`, if the requesting replica's log start offset lies inside that
+            // batch. Below this log's own start offset, a batch without records is not sent. It may be a placeholder
+            // that an earlier repair wrote in place of deleted records.
+            Ok(slice)
+                if slice.first <= from
+                    && BatchHeader::parse(&slice.bytes)
+                        .is_ok_and(|first| first.records > 0 || from >= view.local_start()) =>
+            {
+                return slice.bytes;
+            }
+            Ok(_) => return Bytes::new(),
+            Err(error) => {
+                tracing::warn!(from, %error, "cannot read records for the repair of another replica");
+                return Bytes::new();
+            }
+        }
+    }
+    Bytes::new()
+}
 
 /// Returns the batch that begins at offset `from` and ends below `upto`.
 ///

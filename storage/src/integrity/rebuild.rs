@@ -19,8 +19,8 @@ use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord};
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use super::check::verify;
-use super::job::read_intact;
 use super::next_intact::{NextIntact, next_intact};
+use super::read_for_repair::read_intact;
 use crate::aborted::AbortedTransaction;
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;

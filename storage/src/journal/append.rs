@@ -13,7 +13,8 @@ use super::ends::{End, EndNote, NotePlace};
 use super::error::{JournalError, JournalOptions, JournalReport};
 use super::file::{self, Writer};
 use super::frame;
-use super::recover::{self, Names};
+use super::names::Names;
+use super::recover;
 
 /// An open journal. After a failed flush it takes no more writes.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use millrace_mutation::mutation;
 
 use super::error::{JournalError, JournalOptions};
 use super::frame::{FRAME_LEN, Frame, HEADER_LEN, Header, Kind, padded_len, total_len};
-use super::recover::Names;
+use super::names::Names;
 use crate::disk::{Disk, DiskError, FileRef};
 
 /// Maximum number of snapshot records per write, so that a large snapshot does not need a large buffer.

@@ -15,6 +15,7 @@ mod ends;
 mod error;
 mod file;
 mod frame;
+mod names;
 mod recover;
 mod remains;
 mod reused;

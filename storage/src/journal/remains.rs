@@ -13,7 +13,8 @@ use super::ends::{End, NotePlace};
 use super::error::{JournalError, JournalOptions};
 use super::file::write_snapshot;
 use super::frame::{Frame, HEADER_LEN, Header, Kind, corrected_frame, padded_len};
-use super::recover::{self, Names};
+use super::names::Names;
+use super::recover;
 use crate::disk::{Disk, DiskError, read_around_errors, unreadable_pages, write_durably};
 
 /// The records that can still be read from a journal.

@@ -234,7 +234,7 @@ impl DataDir {
     /// # Errors
     /// [`DataDirError`].
     pub fn open_on(disk: Arc<dyn Disk>, new: NewIdentity, boot_id: String) -> Result<Self, DataDirError> {
-        let (identity, created) = identity::load_or_create(&*disk, new)?;
+        let (identity, created) = super::joining::load_or_create(&*disk, new)?;
         let clean = identity::consume_clean_marker(&*disk, &identity)?;
         let fresh = created || names::held(&*disk)?.is_none();
         Ok(Self { disk, identity, boot_id, clean, fresh, _lock: None })

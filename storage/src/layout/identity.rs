@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use millrace_types::{DirectoryId, Timestamp};
+use millrace_types::{BrokerId, DirectoryId, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::DataDirError;
-use super::joining::{self, Affiliation, JOINING, Joined};
 use crate::disk::{Disk, DiskError};
 
 pub(super) const IDENTITY: &str = "directory.json";
@@ -40,6 +39,31 @@ pub struct Identity {
     pub joined: Option<Joined>,
 }
 
+/// The membership of a broker that has joined its cluster, or that was chosen to found it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Joined {
+    /// The broker id.
+    pub broker_id: BrokerId,
+    /// The directory id of the broker that was chosen to create the cluster. It is nil if no such choice was made,
+    /// because the cluster began with one broker or from a cluster file.
+    pub founder: DirectoryId,
+    /// The brokers that form the new cluster together. Only the founder stores this list, and needs it until it has
+    /// written the first entry of the metadata log.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub founders: Vec<CoFounder>,
+}
+
+/// One of the brokers that form a new cluster together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CoFounder {
+    /// Its data directory.
+    pub directory_id: DirectoryId,
+    /// The host of its peer address.
+    pub host: String,
+    /// The port of its peer address.
+    pub port: u16,
+}
+
 /// The identity for a new directory. The caller draws both ids at random.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewIdentity {
@@ -56,20 +80,6 @@ struct CleanMarker {
     /// The time of the file would not do, since a copy need not keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stopped_at: Option<Timestamp>,
-}
-
-/// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
-/// file, because only the lost file could tell which cluster the data belongs to.
-pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
-    match joining::affiliation(disk)? {
-        Affiliation::Bound(identity) | Affiliation::Removed(identity) => return Ok((identity, false)),
-        Affiliation::Unformatted(_) => joining::remove(disk, JOINING)?,
-        Affiliation::Empty => {}
-    }
-    let NewIdentity { directory_id, cluster_id } = new;
-    let identity = Identity { format_version: VERSION, directory_id, cluster_id, joined: None };
-    write(disk, IDENTITY, &identity)?;
-    Ok((identity, true))
 }
 
 /// Reads the identity; `None` if there is no such file.

@@ -14,10 +14,11 @@
 
 use std::path::{Path, PathBuf};
 
-use millrace_types::{BrokerId, DirectoryId};
+use millrace_types::DirectoryId;
 use serde::{Deserialize, Serialize};
 
-use super::identity::{self, CLEAN, IDENTITY, Identity, JOINED_VERSION, RESTORED, VERSION};
+use super::identity::{self, CLEAN, IDENTITY, Identity, JOINED_VERSION, NewIdentity, RESTORED, VERSION};
+pub use super::identity::{CoFounder, Joined};
 use super::{DataDirError, names};
 use crate::disk::{Disk, DiskError};
 use crate::shared_journal::JOURNAL_DIR;
@@ -33,31 +34,6 @@ pub struct Unformatted {
     /// This broker's vote for the founder, the broker that will create the cluster. The value is the founder's
     /// directory id, or `None` until this broker has chosen.
     pub names: Option<DirectoryId>,
-}
-
-/// The membership of a broker that has joined its cluster, or that was chosen to found it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Joined {
-    /// The broker id.
-    pub broker_id: BrokerId,
-    /// The directory id of the broker that was chosen to create the cluster. It is nil if no such choice was made,
-    /// because the cluster began with one broker or from a cluster file.
-    pub founder: DirectoryId,
-    /// The brokers that form the new cluster together. Only the founder stores this list, and needs it until it has
-    /// written the first entry of the metadata log.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub founders: Vec<CoFounder>,
-}
-
-/// One of the brokers that form a new cluster together.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CoFounder {
-    /// Its data directory.
-    pub directory_id: DirectoryId,
-    /// The host of its peer address.
-    pub host: String,
-    /// The port of its peer address.
-    pub port: u16,
 }
 
 /// The relation of a data directory to a cluster.
@@ -118,6 +94,20 @@ pub fn affiliation(disk: &dyn Disk) -> Result<Affiliation, DataDirError> {
     let removed: Option<RemovedFile> = identity::load(disk, REMOVED, VERSION)?;
     let is_removed = removed.is_some_and(|file| file.directory_id == identity.directory_id);
     Ok(if is_removed { Affiliation::Removed(identity) } else { Affiliation::Bound(identity) })
+}
+
+/// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
+/// file, because only the lost file could tell which cluster the data belongs to.
+pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
+    match affiliation(disk)? {
+        Affiliation::Bound(identity) | Affiliation::Removed(identity) => return Ok((identity, false)),
+        Affiliation::Unformatted(_) => remove(disk, JOINING)?,
+        Affiliation::Empty => {}
+    }
+    let NewIdentity { directory_id, cluster_id } = new;
+    let identity = Identity { format_version: VERSION, directory_id, cluster_id, joined: None };
+    identity::write(disk, IDENTITY, &identity)?;
+    Ok((identity, true))
 }
 
 /// Durably stores `unformatted` in a directory that belongs to no cluster yet.

@@ -11,7 +11,6 @@ use millrace_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
 use super::epochs::{Epochs, merge};
 use super::files::{Files, remove_segment};
-use super::rewrite::Rewrite;
 use super::salvage::salvage;
 use super::scan::{InvalidBytes, Scan, ScanParameters, scan};
 use super::{Recovery, RecoveryInput, TruncatedTail};
@@ -150,6 +149,17 @@ pub(super) struct Tail {
     /// Position of the first bad byte in the segment's file.
     pub(super) position: u64,
     pub(super) bad: InvalidBytes,
+}
+
+/// The result of [`OpeningLog::rewrite`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rewrite {
+    /// The next flush writes all records above the flushed offset.
+    Done,
+    /// Nothing was written.
+    Skipped,
+    /// The kernel has dropped a page since the scan, and the disk had older bytes. The scan's result is void.
+    Stale,
 }
 
 /// A log while it is being opened.

@@ -8,7 +8,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::epochs::Epochs;
-use super::open::OpeningLog;
+use super::open::{OpeningLog, Rewrite};
 use super::scan::{ScanParameters, scan};
 use crate::disk::DiskError;
 use crate::segment::Segment;
@@ -16,17 +16,6 @@ use crate::segment::Segment;
 /// Maximum bytes that are rewritten in a log that acknowledges from the page cache. Such a log promises nothing for
 /// them, and a whole segment for each partition would delay the start.
 const VOLATILE_MAX: u64 = 64 << 20;
-
-/// The result of a rewrite.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rewrite {
-    /// The next flush writes all records above the flushed offset.
-    Done,
-    /// Nothing was written.
-    Skipped,
-    /// The kernel has dropped a page since the scan, and the disk had older bytes. The scan's result is void.
-    Stale,
-}
 
 impl OpeningLog<'_> {
     pub(super) fn rewrite(&self) -> Result<Rewrite, DiskError> {

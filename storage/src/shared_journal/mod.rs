@@ -23,6 +23,7 @@ mod entry;
 pub(crate) mod examine;
 mod replay;
 mod rescue;
+mod segments;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -16,20 +16,21 @@
 //! file is set aside, and the directory counts as restored. In a cluster of one broker, only `millrace repair` takes
 //! these steps.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_types::{Offset, TopicPartition};
+use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
-use super::checkpoint::{SpareFile, flush_segments};
+use super::checkpoint::SpareFile;
 use super::entry::Entry;
+use super::segments::Opened;
 use super::unfinished::{Unfinished, Unopened};
 use super::{Inner, JOURNAL_DIR, JournalContext, SharedJournal, SharedJournalOptions};
-use crate::disk::{Disk, DiskError, FileRef};
+use crate::disk::Disk;
 use crate::journal::{JournalError, Soundness, read_reused};
 use crate::write_behind::WriteBuffers;
 
@@ -46,9 +47,6 @@ pub struct Replayed {
 
 /// Tells whether a batch from a corrupt record, which may be the last one, belongs into the log of its partition.
 type IsInLog<'a> = &'a dyn Fn(TopicPartition, &[u8], &BatchHeader, bool) -> bool;
-
-/// The files of the segments that have entries; `None` for a segment that was deleted.
-pub(super) type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
 
 impl SharedJournal {
     pub(crate) fn replay(
@@ -120,36 +118,6 @@ impl Inner {
         self.flush_replayed(opened);
         self.wait_apart(unopened);
         Ok(self.finish_or_wait(rest)?)
-    }
-
-    /// Flushes the segments that a replay has written, and notes the logs for which that fails.
-    pub(super) fn flush_replayed(&self, opened: Opened) {
-        let files: Vec<_> = opened.into_iter().filter_map(|((partition, _), file)| Some((partition, file?))).collect();
-        let failed = flush_segments(&files);
-        self.held.lock().failed.extend(failed);
-    }
-
-    /// Writes `entry` to its segment, and returns the number of bytes. A salvaged entry may name a wrong place, so it
-    /// only fills zeros.
-    #[mutation(NoReplay => Ok(0))]
-    pub(super) fn write(&self, entry: Entry<'_>, is_intact: bool, opened: &mut Opened) -> Result<u64, DiskError> {
-        let key = (entry.partition, entry.base);
-        if let btree_map::Entry::Vacant(place) = opened.entry(key) {
-            // A segment's name is durable before its first entry, so a missing file was removed.
-            let file = match self.disk.open(&(self.around.segment_path)(key.0, key.1), 0) {
-                Err(error) if error.is_not_found() => None,
-                file => Some(file?),
-            };
-            place.insert(file.inspect(|file| file.allow_closing()));
-        }
-        let Some(Some(file)) = opened.get(&key) else { return Ok(0) };
-        let len = entry.bytes.len() as u64;
-        let end = entry.position + entry.bytes.len() as u64;
-        if !is_intact && !entry.fills_zeros(file, self.options.max_bytes) {
-            return Ok(0);
-        }
-        file.allocate(end)?;
-        file.write_at(entry.position, &[entry.bytes]).map(|()| len)
     }
 }
 

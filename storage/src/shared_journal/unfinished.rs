@@ -10,7 +10,7 @@ use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
 
 use super::entry::Entry;
-use super::replay::Opened;
+use super::segments::Opened;
 use super::{Inner, JOURNAL_DIR};
 use crate::disk::{DiskError, FileRef};
 

@@ -7,6 +7,7 @@
 
 mod commit;
 mod derived;
+mod interrupted;
 mod note;
 mod writer;
 
@@ -21,7 +22,8 @@ use crate::disk::DiskError;
 use crate::segment::{Content, Segment};
 use crate::segment_lock::Permit;
 
-pub(crate) use note::{NOTE, finish_interrupted, is_staged};
+pub(crate) use interrupted::finish_interrupted;
+pub(crate) use note::{NOTE, is_staged};
 pub(crate) use writer::WRITE_BUFFER;
 use writer::Writer;
 

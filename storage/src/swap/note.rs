@@ -11,8 +11,7 @@ use millrace_types::Offset;
 use millrace_types::field::{BigEndian, Reader, Writer};
 
 use crate::disk::DiskError;
-use crate::segment::{FileKind, SegmentDirectory, file_name, parse_file_name, read_whole};
-use crate::wal::CompactionState;
+use crate::segment::{FileKind, SegmentDirectory, file_name, parse_file_name};
 
 /// The name of the note in a partition's directory.
 pub(crate) const NOTE: &str = "exchange";
@@ -108,7 +107,7 @@ impl Note {
         out
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (covered, crc) = bytes.split_last_chunk()?;
         if crc32c(covered) != u32::from_be_bytes(*crc) {
             return None;
@@ -125,28 +124,6 @@ impl Note {
 #[mutation(SwapInAnyOrder => Ok(()))]
 fn sync_renamed(home: &SegmentDirectory) -> Result<(), DiskError> {
     home.disk.sync_dir(&home.dir)
-}
-
-/// Finishes the swap that a crash has interrupted in `home`, if there is one. Returns whether there was.
-/// The compaction state and the local `start` tell where to look for a swap that has lost its note.
-///
-/// # Errors
-/// The disk fails, or both the note and the segments are corrupt, so that old and new ones cannot be told apart.
-pub(crate) fn finish_interrupted(
-    home: &SegmentDirectory,
-    compacted: CompactionState,
-    start: Offset,
-) -> Result<bool, DiskError> {
-    let path = home.dir.join(NOTE);
-    let bytes = match read_whole(&home.disk, &path) {
-        Err(error) if error.is_not_found() => return super::derived::finish_without_note(home, compacted, start),
-        bytes => bytes?,
-    };
-    let why = || std::io::Error::new(std::io::ErrorKind::InvalidData, "the exchange note is corrupt");
-    let corrupt = || DiskError::io(&path, "read", why());
-    let note = Note::decode(&bytes).map_or_else(|| super::derived::derive(home), |note| Ok(Some(note)))?;
-    note.ok_or_else(corrupt)?.finish(home)?;
-    Ok(true)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::slice::WarmJob;
+use super::slice::{TimeQuery, WarmJob};
 use super::{LogView, ReadError};
 use crate::disk::DiskError;
 use crate::index::NO_MAX;
@@ -15,15 +15,6 @@ pub enum ByTime {
     Found(Option<(Timestamp, Offset, LeaderEpoch)>),
     /// The search needs pages that are not in memory: run the job on a storage thread, then search again.
     Cold(WarmJob),
-}
-
-/// The record to search for.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum TimeQuery {
-    /// The first record with this timestamp or a later one.
-    From(Timestamp),
-    /// The first record with the greatest timestamp.
-    Greatest,
 }
 
 impl LogView {

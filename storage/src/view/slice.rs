@@ -4,11 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Offset};
+use millrace_types::{ErrorCode, Offset, Timestamp};
 use thiserror::Error;
 
 use super::LogView;
-use super::by_time::TimeQuery;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::segment::{Pages, ReadRange, Segment};
@@ -38,6 +37,15 @@ enum Warm {
     PastEmpty { view: LogView, range: ReadRange },
     Aborted { segment: Arc<Segment>, offsets: Range<Offset> },
     Search { view: LogView, wanted: TimeQuery, upto: Offset },
+}
+
+/// The record that a search by time looks for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum TimeQuery {
+    /// The first record with this timestamp or a later one.
+    From(Timestamp),
+    /// The first record with the greatest timestamp.
+    Greatest,
 }
 
 impl WarmJob {
