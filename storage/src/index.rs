@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
-use bytes::BufMut;
-use millrace_protocol::crc32c;
 use millrace_types::field::{BigEndian, FieldError, Reader, Writer};
 use millrace_types::{LeaderEpoch, Offset, Timestamp, fields};
 use thiserror::Error;
 
 use crate::aborted::{ABORTED_LEN, AbortedList};
+use crate::checksum::Trailer;
 
 /// The maximum timestamp of an empty set of batches. It is lower than any record's timestamp.
 pub(crate) const NO_MAX: Timestamp = i64::MIN;
@@ -23,9 +22,8 @@ const HEAD_LEN: usize = 48;
 pub(crate) const ABORTED_START: usize = HEAD_LEN + size_of::<u32>();
 const EPOCH_LEN: usize = 12;
 const ENTRY_LEN: usize = 16;
-const CRC_LEN: usize = 4;
 /// The last entry of an index file, and the checksum behind it.
-pub(crate) const END_LEN: usize = ENTRY_LEN + CRC_LEN;
+pub(crate) const END_LEN: usize = ENTRY_LEN + Trailer::LEN;
 /// An index is thinned at this length, so it takes 256 KiB at most.
 const MAX_ENTRIES: usize = 16_384;
 /// A read ignores the walk between two entries that are at most so many bytes apart.
@@ -231,10 +229,10 @@ pub(crate) fn encode_index_file(summary: &Summary, index: &Index) -> Vec<u8> {
         out.count(aborted.len()).raw(aborted.bytes());
     }
     out.all(epochs);
-    bytes.put_u32(crc32c(&bytes));
+    Trailer::BigEndian.append(&mut bytes, 0);
     let entries_start = bytes.len();
     Writer::<BigEndian>(&mut bytes).all(&index.entries);
-    bytes.put_u32(crc32c(&bytes[entries_start..]));
+    Trailer::BigEndian.append(&mut bytes, entries_start);
     bytes
 }
 
@@ -251,7 +249,7 @@ pub(crate) struct IndexFileHead {
 /// [`summary_len`] bytes, and `end` at least its last [`END_LEN`].
 pub(crate) fn decode_head(front: &[u8], end: &[u8], len: usize) -> Result<IndexFileHead, IndexFileError> {
     let (summary, count, rest) = split_summary(front)?;
-    if len.checked_sub(front.len() - rest.len()) != Some(count.saturating_mul(ENTRY_LEN).saturating_add(CRC_LEN)) {
+    if len.checked_sub(front.len() - rest.len()) != Some(count.saturating_mul(ENTRY_LEN).saturating_add(Trailer::LEN)) {
         return Err(IndexFileError::Short);
     }
     let mut from = Reader::<BigEndian>::new(&end[end.len().saturating_sub(END_LEN)..]);
@@ -263,15 +261,14 @@ pub(crate) fn decode_head(front: &[u8], end: &[u8], len: usize) -> Result<IndexF
 pub(crate) fn summary_len(front: &[u8]) -> Option<usize> {
     const EPOCH_COUNT: usize = HEAD_LEN - 2 * size_of::<u32>();
     let epochs = Reader::<BigEndian>::new(front.get(EPOCH_COUNT..)?).get::<u32>("epochs").ok()? as usize;
-    Some(aborted_range(front)?.end.saturating_add(epochs.saturating_mul(EPOCH_LEN)).saturating_add(CRC_LEN))
+    Some(aborted_range(front)?.end.saturating_add(epochs.saturating_mul(EPOCH_LEN)).saturating_add(Trailer::LEN))
 }
 
 /// Checks the first `length` bytes by the checksum that follows them. Returns them, and the bytes after the checksum.
 fn split_checked(bytes: &[u8], length: usize) -> Result<(Reader<'_, BigEndian>, &[u8]), IndexFileError> {
-    let mut from = Reader::<BigEndian>::new(bytes);
-    let covered = from.take(length, "part")?;
-    let crc = from.get::<u32>("checksum")?;
-    if crc == crc32c(covered) { Ok((Reader::new(covered), from.rest())) } else { Err(IndexFileError::Crc) }
+    let (part, rest) = bytes.split_at_checked(length.saturating_add(Trailer::LEN)).ok_or(IndexFileError::Short)?;
+    let covered = Trailer::BigEndian.strip(part).ok_or(IndexFileError::Crc)?;
+    Ok((Reader::new(covered), rest))
 }
 
 /// Reads a whole index file.
@@ -396,7 +393,7 @@ mod tests {
     fn a_segment_without_aborted_transactions_gets_the_first_format() {
         let plain = Summary { aborted: AbortedList::default(), ..summary() };
         let bytes = encode_index_file(&plain, &index());
-        assert_eq!((bytes[5], bytes.len()), (1, HEAD_LEN + 2 * EPOCH_LEN + 50 * ENTRY_LEN + 2 * CRC_LEN));
+        assert_eq!((bytes[5], bytes.len()), (1, HEAD_LEN + 2 * EPOCH_LEN + 50 * ENTRY_LEN + 2 * Trailer::LEN));
         assert_eq!(decode_index_file(&bytes), Ok((plain, index())));
     }
 

@@ -8,6 +8,7 @@
 
 mod aborted;
 mod check;
+mod checksum;
 mod cleaner;
 mod compaction;
 mod config;

@@ -6,9 +6,9 @@
 
 use std::path::Path;
 
-use millrace_protocol::crc32c;
 use millrace_types::DirectoryId;
 
+use crate::checksum::Trailer;
 use crate::disk::{Disk, DiskError, FileRef};
 
 /// The file with the notes, in the root of the data directory.
@@ -53,7 +53,7 @@ impl NotePlace {
             file => file?,
         };
         let from = self.sector * SECTOR;
-        Ok(file.copy(from..from + FIELDS_LEN as u64 + 4).ok().and_then(|bytes| self.decode(&bytes)))
+        Ok(file.copy(from..from + (FIELDS_LEN + Trailer::LEN) as u64).ok().and_then(|bytes| self.decode(&bytes)))
     }
 
     fn decode(self, bytes: &[u8]) -> Option<End> {
@@ -66,7 +66,7 @@ impl NotePlace {
         let mut bytes = self.directory.0.as_bytes().to_vec();
         bytes.extend(end.generation.to_le_bytes());
         bytes.extend(end.sequence.to_le_bytes());
-        bytes.extend(crc32c(&bytes).to_le_bytes());
+        Trailer::LittleEndian.append(&mut bytes, 0);
         bytes
     }
 
@@ -104,6 +104,8 @@ pub(crate) fn flush_ends(disk: &dyn Disk) {
 
 #[cfg(test)]
 mod tests {
+    use millrace_protocol::crc32c;
+
     use super::*;
 
     #[test]

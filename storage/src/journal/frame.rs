@@ -12,9 +12,10 @@
 //! 48     zero                                  32     payload
 //! ```
 
-use crc_fast::{CrcAlgorithm, Digest};
 use millrace_types::field::{LittleEndian, Reader};
 use millrace_types::fields;
+
+use crate::checksum;
 
 /// Bytes before the first frame.
 pub(super) const HEADER_LEN: u64 = 4096;
@@ -59,14 +60,6 @@ pub(super) struct Frame<'a> {
     pub(super) payload: &'a [u8],
 }
 
-fn crc(parts: &[&[u8]]) -> u32 {
-    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
-    for part in parts {
-        digest.update(part);
-    }
-    digest.finalize() as u32
-}
-
 /// Returns the on-disk size of a frame with `payload` bytes of payload, including header and padding.
 pub(super) fn padded_len(payload: usize) -> u64 {
     (FRAME_LEN as u64 + payload as u64).next_multiple_of(8)
@@ -79,7 +72,7 @@ pub(super) fn total_len(records: &[&[u8]]) -> u64 {
 
 /// The tag that starts every frame of a generation. It lets a search for frames skip other bytes quickly.
 pub(super) fn tag(generation: u64) -> u32 {
-    crc(&[&generation.to_le_bytes()])
+    checksum::of_parts(&[&generation.to_le_bytes()])
 }
 
 impl Header {
@@ -91,7 +84,7 @@ impl Header {
         for (field, place) in fields.iter().zip(bytes[16..].chunks_exact_mut(8)) {
             place.copy_from_slice(&field.to_le_bytes());
         }
-        let crc = crc(&[&bytes[..12], &bytes[16..]]);
+        let crc = checksum::of_parts(&[&bytes[..12], &bytes[16..]]);
         bytes[12..16].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -114,7 +107,7 @@ impl Header {
         if version != VERSION {
             return Err(BadHeader::Version(version));
         }
-        (sum == crc(&[&bytes[..12], &bytes[16..]])).then_some(header).ok_or(BadHeader::Corrupt)
+        (sum == checksum::of_parts(&[&bytes[..12], &bytes[16..]])).then_some(header).ok_or(BadHeader::Corrupt)
     }
 }
 
@@ -127,7 +120,7 @@ impl<'a> Frame<'a> {
         bytes[12] = self.kind as u8;
         bytes[16..24].copy_from_slice(&self.sequence.to_le_bytes());
         bytes[24..].copy_from_slice(&self.durable.to_le_bytes());
-        let crc = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..], self.payload]);
+        let crc = checksum::of_parts(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..], self.payload]);
         bytes[4..8].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -143,7 +136,8 @@ impl<'a> Frame<'a> {
         let (sum, len): (u32, u32) = from.get("head").ok()?;
         let head = bytes.first_chunk()?;
         let payload = bytes.get(FRAME_LEN..)?.get(..len as usize)?;
-        let found = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
+        let found =
+            checksum::of_parts(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
         if found == sum { Self::of_head(head, payload) } else { None }
     }
 
@@ -188,7 +182,10 @@ pub(super) fn corrected_frame(bytes: &[u8], generation: u64, position: u64) -> O
             return None;
         }
         let payload = payload(head)?;
-        Some(crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &head[8..], payload]) ^ word(head, 4))
+        Some(
+            checksum::of_parts(&[&generation.to_le_bytes(), &position.to_le_bytes(), &head[8..], payload])
+                ^ word(head, 4),
+        )
     };
     if let Some(head) = with_one_bit_flipped(head).find(|head| syndrome(head) == Some(0)) {
         return Some((head, payload(&head)?.to_vec()));

@@ -1,13 +1,12 @@
 //! The file with the producer state at one offset, so that recovery need not replay the whole log.
 
-use bytes::BufMut;
-use millrace_protocol::crc32c;
 use millrace_types::field::{BigEndian, FieldError, Reader, Writer};
 use millrace_types::{Offset, fields};
 use thiserror::Error;
 
 use super::ProducerState;
 use super::entry::{Batch, Entry, WINDOW};
+use crate::checksum::Trailer;
 
 const MAGIC: [u8; 4] = *b"MRPS";
 /// The latest format version. It adds the offset that each producer's latest marker names.
@@ -48,7 +47,7 @@ fields!(BigEndian, Batch { first_sequence, last_sequence, base_offset, last_offs
 
 /// The bytes of a snapshot at `offset`. All integers are big-endian; the layout is in `docs/file_format.md`.
 pub(crate) fn encode_snapshot(offset: Offset, state: &ProducerState) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEAD_LEN + state.entries.len() * (ENTRY_LEN + BATCH_LEN) + 4);
+    let mut bytes = Vec::with_capacity(HEAD_LEN + state.entries.len() * (ENTRY_LEN + BATCH_LEN) + Trailer::LEN);
     let out = &mut Writer::<BigEndian>(&mut bytes);
     let has_markers = state.entries.values().any(|entry| entry.decided_at.is_some());
     let version = if has_markers { FORMAT_VERSION } else { WITHOUT_MARKERS };
@@ -59,22 +58,23 @@ pub(crate) fn encode_snapshot(offset: Offset, state: &ProducerState) -> Vec<u8> 
         out.put(&entry.transaction_start.unwrap_or(-1)).all(&has_markers.then(|| entry.decided_at.unwrap_or(-1)));
         out.all(&entry.window);
     }
-    bytes.put_u32(crc32c(&bytes));
+    Trailer::BigEndian.append(&mut bytes, 0);
     bytes
 }
 
 /// Reads the snapshot of `offset`.
 pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerState, SnapshotError> {
-    let (body, crc) =
-        bytes.split_last_chunk().filter(|(body, _)| body.len() >= HEAD_LEN).ok_or(SnapshotError::Length)?;
+    if bytes.len() < HEAD_LEN + Trailer::LEN {
+        return Err(SnapshotError::Length);
+    }
+    // The version is checked first, since a later format may have another checksum.
+    let body = &bytes[..bytes.len() - Trailer::LEN];
     let from = &mut Reader::<BigEndian>::new(body.strip_prefix(&MAGIC).ok_or(SnapshotError::Magic)?);
     let ((version, _zero), of): ((u16, u16), Offset) = from.get("head")?;
     if !(WITHOUT_MARKERS..=FORMAT_VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
-    if u32::from_be_bytes(*crc) != crc32c(body) {
-        return Err(SnapshotError::Crc);
-    }
+    Trailer::BigEndian.strip(bytes).ok_or(SnapshotError::Crc)?;
     if of != offset {
         return Err(SnapshotError::Offset(of));
     }
@@ -121,6 +121,8 @@ pub(super) fn offset_of(bytes: &[u8]) -> Option<Offset> {
 
 #[cfg(test)]
 mod tests {
+    use millrace_protocol::crc32c;
+
     use super::*;
 
     #[test]

@@ -8,11 +8,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::names::STARTS;
 use super::read_whole;
+use crate::checksum::Trailer;
 use crate::disk::Disk;
 
 pub(crate) const NOTE_LEN: usize = 16;
@@ -51,14 +51,14 @@ pub(crate) fn encode(offset: Offset, epoch: LeaderEpoch) -> [u8; NOTE_LEN] {
     let mut bytes = [0; NOTE_LEN];
     bytes[..8].copy_from_slice(&offset.to_le_bytes());
     bytes[8..12].copy_from_slice(&epoch.to_le_bytes());
-    let sum = crc32c(&bytes[..12]);
-    bytes[12..].copy_from_slice(&sum.to_le_bytes());
+    let trailer = Trailer::LittleEndian.of(&bytes[..12]);
+    bytes[12..].copy_from_slice(&trailer);
     bytes
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Option<(Offset, LeaderEpoch)> {
-    let (fields, sum) = bytes.get(..NOTE_LEN)?.split_first_chunk::<12>()?;
+    let fields = Trailer::LittleEndian.strip(bytes.get(..NOTE_LEN)?)?;
     let upto = Offset::from_le_bytes(*fields.first_chunk()?);
     let epoch = LeaderEpoch::from_le_bytes(*fields.last_chunk()?);
-    (*sum == crc32c(fields).to_le_bytes()).then_some((upto, epoch))
+    Some((upto, epoch))
 }

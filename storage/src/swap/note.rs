@@ -4,12 +4,11 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use bytes::BufMut;
 use millrace_mutation::mutation;
-use millrace_protocol::crc32c;
 use millrace_types::Offset;
 use millrace_types::field::{BigEndian, Reader, Writer};
 
+use crate::checksum::Trailer;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, SegmentDirectory, file_name, parse_file_name};
 
@@ -103,16 +102,12 @@ impl Note {
     fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         Writer::<BigEndian>(&mut out).put(&self.id).put(&self.offsets.start).put(&self.offsets.end).all(&self.bases);
-        out.put_u32(crc32c(&out));
+        Trailer::BigEndian.append(&mut out, 0);
         out
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (covered, crc) = bytes.split_last_chunk()?;
-        if crc32c(covered) != u32::from_be_bytes(*crc) {
-            return None;
-        }
-        let body = covered.strip_prefix(&MAGIC)?;
+        let body = Trailer::BigEndian.strip(bytes)?.strip_prefix(&MAGIC)?;
         let mut from = Reader::<BigEndian>::new(body);
         let (id, (start, end)) = from.get("head").ok()?;
         Some(Self { id, offsets: start..end, bases: std::iter::from_fn(|| from.get("base").ok()).collect() })
@@ -128,6 +123,8 @@ fn sync_renamed(home: &SegmentDirectory) -> Result<(), DiskError> {
 
 #[cfg(test)]
 mod tests {
+    use millrace_protocol::crc32c;
+
     use super::*;
 
     #[test]
