@@ -1,18 +1,18 @@
 //! The log's part in compaction: it starts passes, and keeps the durable record of their progress.
 
-use millrace_types::{Now, Offset, Timestamp};
+use millrace_types::{Now, Offset};
 
 use super::Log;
 use crate::cleaner::Ticket;
 use crate::compaction::{Pass, PassEnd, Plan};
-use crate::wal::{self, CompactionState};
+use crate::wal;
 
 impl Log {
     /// Whether this is a compacted log in which a pass may have something to do, now or later.
     #[must_use]
     pub fn awaits_compaction(&self) -> bool {
-        let has_dirty = self.log_end() > self.compacted.cleaned.max(self.log_start());
-        self.config.compaction.is_some() && (has_dirty || self.compacted.horizon.is_some())
+        let has_dirty = self.log_end() > self.compaction.state.cleaned.max(self.log_start());
+        self.config.compaction.is_some() && (has_dirty || self.compaction.state.horizon.is_some())
     }
 
     /// Seals the active segment of a compacted log if it is too old, and returns whether it did. Only sealed segments
@@ -27,7 +27,7 @@ impl Log {
         let is_old = now.wall.saturating_sub(first) > config.max_lag_ms
             || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms;
         // A restart makes the last file the active segment, even if it is compacted already.
-        let is_due = self.active.base() < self.compacted.cleaned
+        let is_due = self.active.base() < self.compaction.state.cleaned
             || (is_old && self.is_old_enough(now.wall))
             || self.rolls_to_make_room(&config, now.wall);
         if is_due {
@@ -40,14 +40,15 @@ impl Log {
     #[must_use]
     pub fn is_compaction_due(&self, now: Now, removal_limit: Offset) -> bool {
         let certain = self.certain(now.wall);
-        self.plan(now, removal_limit).is_some_and(|plan| plan.is_due(&self.compacted, &self.backlog, certain))
+        self.plan(now, removal_limit)
+            .is_some_and(|plan| plan.is_due(&self.compaction.state, &self.compaction.backlog, certain))
     }
 
     /// Begins a pass, once `ticket` has its turn. Returns `None` if no segment can be compacted now.
     #[must_use]
     pub fn begin_pass(&self, ticket: Ticket, now: Now, removal_limit: Offset) -> Option<Box<Pass>> {
         let mut plan = self.plan(now, removal_limit)?;
-        plan.skip_dirty_unless_due(&self.compacted, &self.backlog, self.certain(now.wall));
+        plan.skip_dirty_unless_due(&self.compaction.state, &self.compaction.backlog, self.certain(now.wall));
         Some(Pass::new(plan, ticket))
     }
 
@@ -57,21 +58,14 @@ impl Log {
     /// Returns `None` if the pass must be abandoned, because the log has changed or `removal_limit` has fallen.
     pub fn approve_swap(&mut self, pass: &Pass, removal_limit: Offset) -> Option<Vec<wal::Record>> {
         let staged = pass.staged_state().filter(|staged| staged.purged <= removal_limit)?;
-        self.removals |= u64::from(staged.purged > 0);
-        let known = self.compacted;
-        let compacted = self.set_compaction_state(CompactionState {
-            cleaned: known.cleaned.max(staged.cleaned),
-            compared: known.compared.max(staged.compared),
-            purged: known.purged.max(staged.purged),
-            horizon: earliest(known.horizon, staged.horizon),
-            ..known
-        });
+        let state = self.compaction.begin_swap(&staged);
+        let compacted = self.set_compaction_state(state);
         Some(self.flushed_record(pass.end_offset()).into_iter().chain([compacted]).collect())
     }
 
     /// Called when the step after [`Log::approve_swap`] has run or will never run. Other calls have no effect.
     pub const fn swap_ended(&mut self) {
-        self.removals = self.removals.next_multiple_of(2);
+        self.compaction.removals.end();
     }
 
     /// Applies the outcome of a pass. Returns a WAL record if the durable state changes; nothing has to wait for it.
@@ -79,25 +73,20 @@ impl Log {
         if end.permit.is_revoked() {
             return None;
         }
-        let known = self.compacted;
-        let horizon = end.backlog.map_or_else(|| earliest(known.horizon, end.horizon), |backlog| backlog.horizon);
-        let state = CompactionState { cleaned: known.cleaned.max(end.cleaned), horizon, ..known };
-        let record = (state != known).then(|| self.set_compaction_state(state));
-        self.backlog = end.backlog.unwrap_or(self.backlog);
-        self.backlog.has_failed = end.backlog.is_none();
-        record
+        let state = self.compaction.end_pass(end);
+        (state != self.compaction.state).then(|| self.set_compaction_state(state))
     }
 
     /// Whether the latest pass has left dirty records because its key map was full.
     #[must_use]
     pub const fn has_more_to_compact(&self) -> bool {
-        self.backlog.has_more
+        self.compaction.backlog.has_more
     }
 
     /// Whether the latest pass has not got through all its segments.
     #[must_use]
     pub const fn has_compaction_failed(&self) -> bool {
-        self.backlog.has_failed
+        self.compaction.backlog.has_failed
     }
 
     fn plan(&self, now: Now, removal_limit: Offset) -> Option<Plan> {
@@ -106,12 +95,12 @@ impl Log {
         }
         let view = self.view();
         let permit = self.permit();
-        let cleaned = self.compacted.cleaned;
+        let cleaned = self.compaction.state.cleaned;
         let flushed = self.flush.decided();
         let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, self.certain(now.wall))?;
         plan.clock_doubt = self.clock_doubt;
         plan.removal_limit = removal_limit;
-        plan.markers_from = self.compacted.markers_from(self.log_start());
+        plan.markers_from = self.compaction.state.markers_from(self.log_start());
         Some(plan)
     }
 
@@ -120,8 +109,4 @@ impl Log {
     fn flushed_record(&self, upto: Offset) -> Option<wal::Record> {
         (upto <= self.flushed_offset()).then_some(wal::Record::Flushed { tp: self.partition, upto })
     }
-}
-
-fn earliest(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
-    one.into_iter().chain(other).min()
 }

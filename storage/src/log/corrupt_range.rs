@@ -126,7 +126,7 @@ impl Log {
     #[must_use]
     pub fn corrupt_range_job(&self, work: CorruptRangeWork, now: Now) -> Option<CorruptRangeJob> {
         let mut corrupt_range = CorruptRange::clone(self.corrupt_range.as_ref()?);
-        corrupt_range.known.compacted = self.compacted;
+        corrupt_range.known.compacted = self.compaction.state;
         let open_transactions = self.producers.open_transactions().map(|open| open.producer.id).collect();
         Some(CorruptRangeJob {
             home: self.home.clone(),

@@ -164,7 +164,7 @@ impl Log {
     /// Counts a reset or a repair as a finished removal ([`Log::removals`]). Both replace records by those of another
     /// replica, which may have removed other tombstones.
     pub const fn count_replacement(&mut self) {
-        self.removals += 2;
+        self.compaction.removals.add_finished();
     }
 
     /// Refuses reads of `range`, whose records have not been checked yet.

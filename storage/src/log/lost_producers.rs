@@ -18,6 +18,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::{Instant, Now, Timestamp};
 
 use super::Log;
+use super::note_files::write_to_starts;
 use crate::producer_state::{list_snapshots, read_snapshot};
 use crate::segment::offset_notes::{LOSS_NOTE, decode, encode};
 use crate::segment::{STARTS, read_whole};
@@ -56,8 +57,8 @@ impl Log {
         // An idle log gets no new snapshot, so each start would find the same loss again.
         let start = i32::try_from(tier.local_start & i64::from(i32::MAX)).unwrap_or(0);
         if noted.is_none_or(|(_, of_start)| of_start != start) && self.lacks_snapshots(tier) {
-            let is_noted =
-                self.write_to_starts(LOSS_NOTE, &encode(now.wall, start)).is_some_and(|file| file.flush().is_ok());
+            let is_noted = write_to_starts(&self.home, LOSS_NOTE, &encode(now.wall, start))
+                .is_some_and(|file| file.flush().is_ok());
             tracing::error!(partition = %self.partition, is_noted, "all producer snapshots are lost; retried batches fail unless another replica leads");
             lost_at = Some(now.wall);
         }

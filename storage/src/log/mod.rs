@@ -7,6 +7,7 @@ mod allocation;
 mod append;
 mod committed;
 mod compaction;
+mod compaction_progress;
 mod corrupt_range;
 mod deleted_batches;
 mod epochs;
@@ -16,6 +17,7 @@ mod full_disk;
 mod growth_rate;
 mod integrity;
 mod lost_producers;
+mod note_files;
 mod open;
 mod prepare;
 mod recovery_point;
@@ -37,14 +39,12 @@ use std::sync::Arc;
 
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::compaction::Backlog;
 use crate::config::LogConfig;
 use crate::poison::Poison;
 use crate::producer_state::ProducerState;
 use crate::segment::{Segment, SegmentDirectory};
 use crate::segment_lock::SegmentLock;
 use crate::view::{LogView, PublishedLog};
-use crate::wal::CompactionState;
 
 pub use append::Appended;
 pub use corrupt_range::{CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork};
@@ -92,11 +92,9 @@ pub struct Log {
     removal: Removal,
     shrinking: full_disk::Shrinking,
     segment_lock: SegmentLock,
-    compacted: CompactionState,
-    backlog: Backlog,
-    committed: committed::Committed,
-    /// See [`Log::removals`].
-    removals: u64,
+    compaction: compaction_progress::CompactionProgress,
+    committed: note_files::CommittedNote,
+    start_note: note_files::StartNote,
     /// See [`Log::set_clock_doubt`].
     clock_doubt: i64,
     corrupt_range: Option<Box<corrupt_range::CorruptRange>>,

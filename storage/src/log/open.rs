@@ -8,14 +8,14 @@ use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Log;
 use super::allocation::Room;
-use super::committed::Committed;
+use super::compaction_progress::CompactionProgress;
 use super::corrupt_range::CorruptRange;
 use super::flush::FlushState;
+use super::note_files::{CommittedNote, StartNote};
 use super::prepare::BackgroundWork;
 use super::recovery_point::RecoveryPoints;
 use super::removal::Removal;
 use super::upkeep::Upkeep;
-use crate::compaction::Backlog;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
@@ -69,10 +69,14 @@ impl Log {
                 segment.keep_len(u64::MAX);
             }
         }
-        let (log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
+        let (mut log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
         log.notice_lost_producers(known.tier, now);
         // The recovery may have finished a swap, so earlier reads no longer fit to later ones.
-        *self = Self { removals: (self.removals | 1) + 1, clock_doubt: self.clock_doubt, ..log };
+        log.compaction.removals = self.compaction.removals;
+        log.compaction.removals.begin();
+        log.compaction.removals.end();
+        log.clock_doubt = self.clock_doubt;
+        *self = log;
         Ok(recovery)
     }
 
@@ -114,9 +118,8 @@ impl Log {
         let points = RecoveryPoints::new(&active, opened.odd_snapshots, now.instant);
         let producers = opened.producers;
         let poison = home.poison.clone();
-        let mut compacted = known.compacted;
-        compacted.truncate(opened.end);
-        published.set_compacted(&compacted);
+        let compaction = CompactionProgress::new(known.compacted, opened.end);
+        published.set_compacted(&compaction.state);
         let mut log = Self {
             home,
             partition,
@@ -135,10 +138,9 @@ impl Log {
             removal: Removal::default(),
             shrinking: None,
             segment_lock: SegmentLock::default(),
-            compacted,
-            backlog: Backlog::of(&compacted),
-            committed: Committed::default(),
-            removals: 0,
+            compaction,
+            committed: CommittedNote::default(),
+            start_note: StartNote::default(),
             clock_doubt: 0,
             corrupt_range,
         };

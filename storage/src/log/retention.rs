@@ -80,7 +80,7 @@ impl Log {
         if self.is_readable() {
             self.producers.expire(self.certain(now.wall), self.config.producer_expiration_ms);
             maintenance.jobs.extend(self.copy_again());
-            self.write_start();
+            self.start_note.write(&self.home);
             maintenance.next = self.next_check(now);
         }
         maintenance
@@ -212,7 +212,7 @@ impl Log {
             let wait = Duration::from_millis(u64::try_from(due.saturating_sub(self.certain(now.wall))).unwrap_or(0));
             now.instant.after(wait.clamp(CHECK_MIN, CHECK_MAX))
         });
-        let retry = (self.ahead.lacks_copy() || self.committed.lacks_start).then(|| now.instant.after(RETRY));
+        let retry = (self.ahead.lacks_copy() || self.start_note.is_unwritten()).then(|| now.instant.after(RETRY));
         removal.into_iter().chain(expiry).chain(retry).min()
     }
 }

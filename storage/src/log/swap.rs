@@ -13,14 +13,14 @@ impl Log {
     /// How far the log is compacted.
     #[must_use]
     pub const fn compaction_state(&self) -> CompactionState {
-        self.compacted
+        self.compaction.state
     }
 
     /// Replaces the compaction state, and returns the WAL record that makes it durable. The record must be durable
     /// before records are swapped or appended that only the new state describes correctly.
     pub fn set_compaction_state(&mut self, state: CompactionState) -> wal::Record {
         self.published.set_compacted(&state);
-        self.compacted = state;
+        self.compaction.state = state;
         wal::Record::Compacted { tp: self.partition, state }
     }
 
@@ -28,7 +28,7 @@ impl Log {
     /// removal is over. If it is even and has not changed between two reads of the log, none was removed in between.
     #[must_use]
     pub const fn removals(&self) -> u64 {
-        self.removals
+        self.compaction.removals.count()
     }
 
     /// Begins to replace the segments that hold the offsets `offsets`. Returns `None` unless all of them are sealed and

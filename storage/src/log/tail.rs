@@ -47,7 +47,7 @@ impl Log {
             turn: self.ahead.snapshot_turn(),
             offset,
             producer_limits: ProducerLimits::of(&self.config),
-            markers_from: self.compacted.markers_from(self.log_start()),
+            markers_from: self.compaction.state.markers_from(self.log_start()),
         }
     }
 

@@ -183,8 +183,8 @@ impl Log {
         let to = truncation.to;
         self.ahead.void();
         self.segment_lock.revoke();
-        self.compacted.truncate(to);
-        self.committed.upto = self.committed.upto.min(to);
+        self.compaction.state.truncate(to);
+        self.committed.truncate(to);
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
         // list holds the current segments, so the job removes the files that recovery did not load. For a reset, the
         // list is empty. This also removes leftover files of deleted segments, whose names new segments may reuse.
@@ -238,7 +238,7 @@ impl Log {
             index_interval_bytes,
             limit,
             producer_limits,
-            markers_from: self.compacted.markers_from(self.log_start()),
+            markers_from: self.compaction.state.markers_from(self.log_start()),
         }
     }
 
