@@ -68,9 +68,9 @@ pub enum AppendError {
     /// The producer is new to the partition, and the broker has no room for its state, for this reason.
     #[error("the partition takes no new producer until idle ones expire, so reuse your producers: {0}")]
     TooManyProducers(Box<str>),
-    /// A queue has too many unfinished jobs in the partition. The text names it, and the remedy.
+    /// The log's owner refuses the batch by a rule of its topic. The text has the reason and the remedy.
     #[error("{0}")]
-    QueueFull(Box<str>),
+    Policy(Box<str>),
     /// The marker comes from a former coordinator.
     #[error("the marker of producer {producer_id} has coordinator epoch {epoch}, which is older than {current}")]
     CoordinatorFenced {
@@ -138,7 +138,7 @@ impl AppendError {
             Self::Unverified(_) | Self::Overtaking(_) | Self::TooManyTransactions(_) | Self::TooManyProducers(_) => {
                 ErrorCode::NotEnoughReplicas
             }
-            Self::QueueFull(_) => ErrorCode::PolicyViolation,
+            Self::Policy(_) => ErrorCode::PolicyViolation,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::FencedEpoch { .. } => ErrorCode::NotLeaderOrFollower,

@@ -4,10 +4,6 @@
 //! Before it writes fillers, the repair raises the log's compared offset past them in the write-ahead log, as if
 //! compaction had removed those records.
 //!
-//! In `_schemas`, the log of the schema registry, the lost records may have given out schema ids that other records
-//! still carry. So the repair also makes that partition's leader epoch jump ahead. The registry reacts to such a jump
-//! by skipping schema ids, so the ids of lost schemas are not used again.
-//!
 //! The repair aborts the transactions that are open at the lost offsets, even one whose commit marker was among them.
 //! A transaction that continued past those offsets loses its earlier records, and can still commit the later ones. Each
 //! abort marker needs one of the lost offsets, so if more transactions are open than offsets are lost, some get none.

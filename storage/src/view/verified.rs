@@ -7,10 +7,8 @@
 //!
 //! - A coordinator of groups, share groups or transactions stops loading its partition until the repair. Requests get
 //!   COORDINATOR_NOT_AVAILABLE, and the FindCoordinator response names the corrupt offsets.
-//! - Reads and writes of the key index get KAFKA_STORAGE_ERROR until the repair.
-//! - Share fetches, queues, dead letters, searches by time, lag, mirrors, uploads and their producer snapshots wait at
-//!   that batch, or fail.
-//! - The registry, HTTP reads and redrives fetch as consumers do.
+//! - Share fetches, searches by time, uploads and their producer snapshots wait at that batch, or fail. So do the
+//!   readers above the log, which `docs/design/damage.md` lists.
 //! - Compaction ends its pass there, so a corrupt record never replaces an older value of its key.
 //! - An index that is rebuilt gives the batch the greatest timestamp of its segment, so no search by time skips it.
 //! - Copies to `set-aside/` take the bytes unchanged, with their checksums.

@@ -90,7 +90,7 @@ impl Task for Queues {
             && !matches!(from.caller, Caller::GroupCoordinator(_) | Caller::Calls)
             && !log.is_repeated(batches)
         {
-            return Err(AppendError::QueueFull(text.as_str().into()));
+            return Err(AppendError::Policy(text.as_str().into()));
         }
         Ok(())
     }

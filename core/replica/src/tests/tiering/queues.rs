@@ -67,7 +67,7 @@ fn a_full_queue_refuses_only_new_batches_until_its_workers_catch_up() {
             stage.cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
             match stage.cluster.answers.remove(&token) {
                 Some(PartitionAnswer::Produced { base_offset, .. }) => Ok(base_offset),
-                Some(PartitionAnswer::Refused { error: AppendError::QueueFull(text), .. }) => Err(text),
+                Some(PartitionAnswer::Refused { error: AppendError::Policy(text), .. }) => Err(text),
                 other => panic!("{other:?}"),
             }
         };
