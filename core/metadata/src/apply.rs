@@ -23,7 +23,7 @@ use crate::image::stores::is_store;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::tiering::TopicTiering;
-use crate::topic::{Assignment, Topic};
+use crate::topic::{Assignment, Topic, TopicPolicy};
 
 /// Why an entry cannot be applied to an image.
 #[derive(Debug, thiserror::Error)]
@@ -212,6 +212,7 @@ fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyErro
         partitions: partitions.iter().map(|assignment| with_directories(image, assignment)).collect(),
         overrides: overrides.clone(),
         settings,
+        policy: TopicPolicy::default(),
         tiering: TopicTiering::default(),
         first_generation: 0,
         adopted: None,

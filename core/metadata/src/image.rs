@@ -3,6 +3,7 @@
 mod adoption;
 mod check;
 mod owners;
+mod policy;
 mod queues;
 mod remote_store;
 pub(crate) mod stores;
@@ -16,7 +17,7 @@ use millrace_types::{BrokerId, DirectoryId, Timestamp, TopicId, TopicPartition};
 use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
-use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
+use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings};
 use crate::deleted::DeletedTopics;
 use crate::force::generation_of;
 use crate::identity::{Acceptor, Proposal};
@@ -58,6 +59,7 @@ pub type GroupConfigs = BTreeMap<String, BTreeMap<String, String>>;
 /// - the maps by name, by id and by public id hold the same topics;
 /// - every replica of every partition is on a registered broker;
 /// - every partition has a replica;
+/// - every topic has the policy that follows from the image;
 /// - credentials and quotas are valid, and both lists of ACLs hold the same ones.
 #[derive(Debug, Clone)]
 pub struct Image {
@@ -384,6 +386,7 @@ impl Image {
     pub(crate) fn put(&mut self, mut topic: Topic) {
         topic.settings.origin = topic.origin();
         topic.settings.carried = topic.carried_producers();
+        topic.policy = self.derive_policy(&topic);
         let replaced = self.topic_by_id(topic.id).map_or(0, |old| old.partitions.len());
         self.partitions = self.partitions - replaced + topic.partitions.len();
         self.promoted_level_at = OnceLock::new();
@@ -400,7 +403,7 @@ impl Image {
     /// registrations, so each broker keeps its own values until the upgrade is finalized.
     pub(crate) fn follow_policy(&mut self) {
         let is_shared = self.membership.supports(Feature::SharedDefaults);
-        let mut agreed = policy::agreed(self.brokers.values().filter(|_| is_shared));
+        let mut agreed = crate::config::policy::agreed(self.brokers.values().filter(|_| is_shared));
         let kept = &self.membership.switches;
         agreed.retain(|key, _| !kept.contains_key(key));
         let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
@@ -431,15 +434,15 @@ impl Image {
         if *self.defaults == defaults && self.tiering.topics == 0 {
             return;
         }
+        self.defaults = Arc::new(defaults);
         let mut changed = Vec::new();
         for ById(topic) in self.by_id.iter() {
             let settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &layers);
             let settings = TopicSettings { origin: topic.origin(), carried: topic.carried_producers(), ..settings };
-            if settings != topic.settings {
+            if settings != topic.settings || self.derive_policy(topic) != topic.policy {
                 changed.push(Topic { settings, ..Topic::clone(topic) });
             }
         }
-        self.defaults = Arc::new(defaults);
         for topic in changed {
             self.put(topic);
         }

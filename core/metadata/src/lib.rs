@@ -82,5 +82,5 @@ pub use record::{LostTopic, RecreatedTopic, Traces};
 pub use record::{Replay, ReplayError, Restored, apply_remains, entry_record, snapshot_records};
 pub use record::{hold_deletions, recall_tiering, skip_epochs, skip_own_numbers};
 pub use redundancy::{ShortTopic, short_topics};
-pub use topic::{Assignment, Topic};
+pub use topic::{Assignment, Topic, TopicPolicy};
 pub use topic_ids::TopicIds;

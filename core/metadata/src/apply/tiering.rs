@@ -55,6 +55,7 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
             let copies = &mut Arc::make_mut(&mut image.tiering).copies;
             copies.remove(name);
             copies.extend(copy.as_deref().map(|copy| (name.clone(), copy.clone())));
+            image.refresh_policy(name);
         }
         TieringChange::EndPurge(path) => {
             Arc::make_mut(&mut image.tiering).purges.remove(path);

@@ -31,6 +31,9 @@ impl Image {
             if self.topic_by_public_id(topic.public_id()).is_none_or(|other| other.id != topic.id) {
                 return Err(format!("the public id of topic {name} leads to another topic"));
             }
+            if topic.policy != self.derive_policy(topic) {
+                return Err(format!("the policy of topic {name} is outdated"));
+            }
             if topic.partitions.is_empty() {
                 return Err(format!("topic {name} has no partitions"));
             }

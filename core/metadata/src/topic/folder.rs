@@ -14,6 +14,12 @@ impl Tiering {
             .is_some_and(|copy| copy.running_undo().is_some() && topic.tiering.has(&copy.folder))
     }
 
+    /// Whether an unfinished undo has put `topic` in the place of another one.
+    pub(crate) fn is_replacing(&self, topic: &Topic) -> bool {
+        self.awaits_offsets(topic)
+            && self.copies.get(&*topic.name).and_then(|copy| copy.running_undo()?.replaces).is_some()
+    }
+
     /// Whether `topic` must get a folder, or give its folder up.
     #[must_use]
     pub fn is_folder_due(&self, topic: &Topic) -> bool {

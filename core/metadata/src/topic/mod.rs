@@ -2,6 +2,7 @@
 
 mod assignment;
 mod folder;
+mod policy;
 mod reassigned;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use crate::config::{Origin, TopicSettings};
 use crate::tiering::TopicTiering;
 
 pub use assignment::Assignment;
+pub use policy::TopicPolicy;
 
 /// One topic of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub struct Topic {
     pub overrides: BTreeMap<String, String>,
     /// The settings that result from `overrides` and the broker's layers of configuration.
     pub settings: TopicSettings,
+    /// The rules that apply to its records, beyond those of the log.
+    pub policy: TopicPolicy,
     /// The topic's folder in the remote store.
     pub tiering: TopicTiering,
     /// The generation of each partition's first configuration (rule R15). It is 0 unless the topic was restored or
