@@ -19,7 +19,7 @@ use millrace_cluster::Directory;
 use millrace_cluster::calls::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
 use millrace_coordinator::GroupRequest;
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE, Topic};
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_mutation::mutation;
 use millrace_replica::{Core, PartitionOp, PartitionView};
 use millrace_storage::OpenTransaction;
@@ -29,6 +29,7 @@ use millrace_types::{
 };
 
 use crate::call::Call;
+use crate::policy::Policy;
 
 /// The shortest and the longest time between two searches. Within these limits, it is a quarter of the timeout.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
@@ -152,7 +153,8 @@ impl HangingTransactions {
         if inherited.is_none() && !is_overdue {
             return None;
         }
-        let topic = Arc::clone(&image.topic_by_id(at.topic).filter(|topic| !is_of_source(topic, &view))?.name);
+        let policy = Policy::of_partition(&image, at).filter(|policy| !is_coordinated_elsewhere(*policy, &view))?;
+        let topic = Arc::clone(&policy.topic().name);
         let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
         for coordinator in 0..coordinators {
             let producer_id = transaction.producer.id;
@@ -264,10 +266,10 @@ fn remembered(answer: &RoutedAnswer) -> Option<TransactionOutcome> {
     }
 }
 
-/// Whether the partition's transactions are those of another cluster, which no coordinator here knows (adoption E7).
+/// Whether the partition's transactions are those of another cluster, which no coordinator here knows (rule E7).
 #[mutation(AbortMirroredTransaction => false)]
-fn is_of_source(topic: &Topic, view: &PartitionView) -> bool {
-    topic.adopted.is_some() && view.cut().is_none()
+fn is_coordinated_elsewhere(policy: Policy<'_>, view: &PartitionView) -> bool {
+    policy.follows_another_log(view)
 }
 
 fn interval(max_timeout: Duration) -> Duration {

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod aborted;
 pub mod api;
 pub mod audit;
 mod call;
@@ -31,6 +32,7 @@ pub mod login;
 pub mod metadata_core;
 pub mod mutation;
 mod partition_counts;
+mod policy;
 mod producer_ids;
 pub mod quota;
 pub mod registered;

@@ -1,7 +1,7 @@
 //! Tells the leaders of this broker whether topics with validation take the schemas of a batch.
 //!
 //! If a topic validates schemas, the producer's connection checks the schema ids of each batch
-//! (`core/node/src/api/produce/schemas.rs`). It looks them up in the broker's cache of ids that the registry has
+//! (`core/node/src/policy/registry.rs`). It looks them up in the broker's cache of ids that the registry has
 //! confirmed, and asks the registry about the others. The connection's later requests wait meanwhile, so batches keep
 //! their order. The registry refuses an id only after it has read `_schemas` up to the committed end. Each record that
 //! the registry replays invalidates the whole cache, since it may delete a confirmed schema.

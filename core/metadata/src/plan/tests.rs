@@ -11,6 +11,7 @@ mod later_release;
 mod limits;
 mod operations;
 mod pairs;
+mod policy;
 mod queues;
 mod racks;
 mod read_back;

@@ -17,8 +17,10 @@ use millrace_types::{Instant, Now, Offset, TopicPartition};
 use super::{Checks, Outbox, Step};
 use crate::audit::{AuditEvent, Decision};
 use crate::call::Call;
+use crate::command::ServiceCall;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
+use crate::policy::Client;
 use crate::remote::BothTiers;
 use crate::settings::Settings;
 use crate::wire::{self, Response, WireError};
@@ -57,6 +59,11 @@ impl Context<'_> {
     /// When a field is set that the request's version does not have.
     pub fn reply<R: Response>(&self, response: &R) -> Result<Step, WireError> {
         Ok(Step::Reply(wire::encode_body(response, self.version)?))
+    }
+
+    /// Returns the client, as the policy of a topic needs to know it.
+    pub(crate) fn client(&self) -> Client<'_> {
+        Client { now: self.now, front: self.shared, connection: self.connection }
     }
 
     /// Returns the host at which this client reaches the `endpoint` of `broker`.
@@ -110,6 +117,13 @@ impl Context<'_> {
     pub fn call(&mut self, call: Call) -> u64 {
         let token = self.out.token();
         self.out.calls.push((token, call));
+        token
+    }
+
+    /// Sends `call` to the broker's services, and returns the token that its answer will carry.
+    pub(crate) fn call_service(&mut self, call: ServiceCall) -> u64 {
+        let token = self.out.token();
+        self.out.commands.push((token, call));
         token
     }
 

@@ -15,9 +15,10 @@ use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::access::Resource;
 use super::queue_guard::Guard;
-use super::{Api, Context, Resume, Step, Waiting, adopted, lookup};
+use super::{Api, Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
+use crate::policy::Policy;
 use crate::wire::{self, WireError};
 
 /// The API `DeleteRecords`.
@@ -96,9 +97,7 @@ fn begin(
     }
     let view = view?;
     lookup::led(&view, -1)?;
-    // The leader may know of a promotion before the metadata do.
-    let is_promoted = topic.is_mirror() && !adopted::is_read_only(topic, &view);
-    if !is_promoted || !topic.settings.delete || image.defaults().rules.check_deletion(&topic.name).is_err() {
+    if !Policy::new(image, topic).is_deletable_on_leader(&view) {
         allowed?;
     }
     if wanted.offset < -1 {

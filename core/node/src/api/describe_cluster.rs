@@ -87,11 +87,9 @@ fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let principal = cx.connection.principal.clone();
     let host = cx.connection.origin.client_host.clone();
-    let token = cx.out.token();
     // The copy lets go of the request's buffer, which may be much larger.
-    cx.out
-        .commands
-        .push((token, ServiceCall::Command(ClientCommand { principal, host, body: Bytes::copy_from_slice(&body) })));
+    let body = Bytes::copy_from_slice(&body);
+    cx.call_service(ServiceCall::Command(ClientCommand { principal, host, body }));
     Ok(Step::Wait(Box::new(PendingDescribe)))
 }
 

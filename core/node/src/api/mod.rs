@@ -8,7 +8,6 @@ mod access;
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
-mod adopted;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;

@@ -10,7 +10,8 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::access::Resource;
-use super::{Api, Context, Step, adopted, lookup};
+use super::{Api, Context, Step, lookup};
+use crate::policy::Policy;
 use crate::wire::{self, WireError};
 
 /// The API `OffsetForLeaderEpoch`.
@@ -48,7 +49,7 @@ fn end_of(
     let topic = lookup::topic_by_name(image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition)?;
     lookup::led(&view, wanted.current_leader_epoch)?;
-    if let Some(end) = adopted::foreign_end(topic, &view, wanted.leader_epoch)? {
+    if let Some(end) = Policy::new(image, topic).foreign_end(&view, wanted.leader_epoch)? {
         return Ok((wanted.leader_epoch, end));
     }
     let (epoch, end) = view.log.epoch_end_offset(wanted.leader_epoch);

@@ -2,8 +2,8 @@
 //!
 //! Each partition's batch is validated on the connection's thread, or on a worker thread if it needs much
 //! compression work. The partition's replica then assigns offsets, appends the batch, and answers once the
-//! request's `acks` setting is satisfied. A batch with a schema that is new to its topic first waits for the registry,
-//! and one that begins a transaction for its coordinator.
+//! request's `acks` setting is satisfied. The topic's [`Policy`] may refuse a batch, or have a service
+//! validate it first. A batch that begins a transaction first waits for its coordinator.
 //!
 //! The broker checks compressed records as a stream (`protocol/src/check/scan.rs`), with one block or window in memory.
 //! It holds a whole batch decompressed only if it must correct or refuse the batch, or if a setting of the topic
@@ -34,35 +34,28 @@
 //! offsets and timestamps.
 
 mod append;
-mod delayed;
 mod legacy;
 mod respond;
-mod scheduled;
-mod schemas;
 mod verify;
 mod waiting;
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
-use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
-use millrace_metadata::membership::Feature;
-use millrace_metadata::{Image, Topic, kinds};
-use millrace_mutation::mutation;
-use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
-use millrace_replica::{Acks, MAX_BATCH};
+use millrace_replica::Acks;
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use self::append::Append;
 use self::respond::PartitionResult;
 use self::verify::Verifier;
 use self::waiting::PendingProduce;
 use super::access::Resource;
-use super::{Api, Context, Step, adopted, lookup};
+use super::{Api, Context, Step, lookup, referral};
 use crate::connection_state::BatchId;
 use crate::deadline;
 use crate::partition_counts::min_in_sync;
+use crate::policy::{Admitted, Policy, Refusal, Writable, WriteTerms};
 use crate::wire::{self, WireError};
 
 /// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them
@@ -95,7 +88,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         _ => Instant::NEVER,
     };
     let image = cx.image();
-    let may_be_outdated = may_be_outdated(cx, &image);
+    let terms = WriteTerms::new(cx.shared, &image, cx.version >= ZSTD_FROM);
     let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
     let mut producing = PendingProduce::new(acks == Ok(Acks::None), verifier);
     let id = request.transactional_id.as_ref();
@@ -113,15 +106,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         for data in topic.partition_data {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
             let target = found.and_then(|topic| {
-                let is_of_registry = image.defaults().is_of_registry(&topic.name);
-                Ok(Target {
-                    acks: acks?,
-                    deadline,
-                    topic: writable(cx, &image, topic)?,
-                    image: &image,
-                    is_of_registry,
-                    may_be_outdated,
-                })
+                let target = Target { acks: acks?, deadline, policy: Policy::new(&image, topic), terms };
+                target.policy.check_producer(cx.client())?;
+                Ok(target)
             });
             submit(cx, &mut producing, target, hash, data);
         }
@@ -141,142 +128,54 @@ fn submit(
     let size = data.records.as_ref().map_or(0, Bytes::len);
     let id = data.records.as_ref().and_then(|records| BatchId::of(hash, number, records));
     let is_pipelined = id.is_some_and(|id| cx.connection.last_batches.receive(id));
-    match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
-        Ok((append, check)) => producing.take(cx, Append { id, is_pipelined, ..append }, check, size),
-        Err(refusal) => {
-            id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, refusal.error()));
-            producing.record_result(cx.version, number, refusal);
+    let refusal = match target {
+        Ok(target) => {
+            let partition = TopicPartition::new(target.policy.topic().id, number);
+            match accept(cx, &target, data) {
+                Ok((Admitted { check, base_offset: at }, awaits_election)) => {
+                    let Target { acks, deadline, .. } = target;
+                    let append = Append { partition, acks, deadline, at, id, is_pipelined, awaits_election };
+                    return producing.take(cx, append, check, size);
+                }
+                Err(refusal) => PartitionResult::from(refusal).at(partition),
+            }
         }
+        Err(error) => PartitionResult::refused(error),
+    };
+    if let Some(id) = id {
+        cx.connection.last_batches.answer(id, refusal.error());
     }
+    producing.record_result(cx.version, number, refusal);
 }
 
 /// The acks, deadline and topic for the records of a partition.
 struct Target<'a> {
     acks: Acks,
     deadline: Instant,
-    topic: &'a Topic,
-    image: &'a Image,
-    is_of_registry: bool,
-    may_be_outdated: bool,
+    policy: Policy<'a>,
+    terms: WriteTerms,
 }
 
-/// Whether the cluster may have decided settings that do not reach this broker: its start is not registered yet, its
-/// metadata log has stopped, or it reaches no majority of the acceptors. It must then not ignore conditions.
-#[mutation(IgnoreConditionsWhileCutOff => false)]
-fn may_be_outdated(cx: &Context<'_>, image: &Image) -> bool {
-    let me = cx.settings.broker_id;
-    let acceptors = image.acceptors();
-    if !image.membership().supports(Feature::ClusterSwitches) || acceptors.iter().all(|one| one.broker == me) {
-        return false;
-    }
-    image.broker(me).is_none_or(|own| own.incarnation != cx.settings.incarnation)
-        || cx.directory.observed().halt().is_some()
-        || !cx.directory.reaches_acceptors(image)
-}
-
-/// Refuses the kinds of topics to which this client may not write. [`accept`] refuses a mirror, once the leader is known.
-fn writable<'a>(cx: &Context<'_>, image: &Image, topic: &'a Topic) -> Result<&'a Topic, ErrorCode> {
-    match kinds::check(image, topic, kinds::Request::Produce { is_broker: cx.connection.principal.is_broker() }) {
-        Err(refusal) if !topic.is_mirror() || refusal.code != ErrorCode::PolicyViolation => Err(refusal.code),
-        _ => Ok(topic),
-    }
-}
-
-/// Checks that a partition can accept a write. Returns the append's parameters and the job that validates
-/// its records, or the error to report.
-fn accept(
-    cx: &Context<'_>,
-    target: Target<'_>,
-    data: PartitionProduceData,
-) -> Result<(Append, CheckJob), PartitionResult> {
-    let number = data.index;
-    let records = data.records;
-    if data.unknown_tagged_fields.contains_key(&conditional::TAG) && target.topic.settings.conditional_bytes.is_none() {
-        return Err(PartitionResult::declined(conditional::Refusal::NotEnabled));
-    }
-    let view = lookup::hosted(cx.directory, target.topic, number);
-    let partition = TopicPartition::new(target.topic.id, number);
-    let view = view.map_err(|error| PartitionResult::refused(error).at(partition))?;
+/// Checks that a partition can accept a write. Also returns whether the batch must wait for an election.
+fn accept(cx: &Context<'_>, target: &Target<'_>, data: PartitionProduceData) -> Result<(Admitted, bool), Refusal> {
+    let policy = target.policy;
+    policy.check_fields(&data.unknown_tagged_fields)?;
+    let view = lookup::hosted(cx.directory, policy.topic(), data.index)?;
     // Check leadership and the number of in-sync replicas early. Both may change before the append, so the replica
     // checks them again.
     let leads = view.leader_epoch().is_some();
-    // Only a leader is sure to know the cut, and the refusal is final.
-    let is_read_only = adopted::is_read_only(target.topic, &view);
     // A broker that is cut off may never learn the leader, and the errors of later checks would keep the client here.
-    if !leads && (view.leader().is_some() || is_read_only || super::referral::strands_clients(cx)) {
-        return Err(PartitionResult::refused(ErrorCode::NotLeaderOrFollower).at(partition));
+    if !leads && (view.leader().is_some() || referral::strands_clients(cx)) {
+        return Err(ErrorCode::NotLeaderOrFollower.into());
     }
-    let refusal = is_read_only.then(|| target.image.mirror_refusal(target.topic));
-    if let Some(refusal) = refusal.or_else(|| target.image.return_refusal(target.topic)) {
-        return Err(PartitionResult::explained(refusal.code, refusal.message));
+    match policy.writable(&view) {
+        Writable::Yes => {}
+        Writable::NotYet(_) if !leads => return Err(ErrorCode::NotLeaderOrFollower.into()),
+        Writable::NotYet(refusal) | Writable::No(refusal) => return Err(refusal),
     }
-    if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(target.topic, number) {
-        return Err(PartitionResult::refused(ErrorCode::NotEnoughReplicas));
+    if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(policy.topic(), data.index) {
+        return Err(ErrorCode::NotEnoughReplicas.into());
     }
-    let records = records.unwrap_or_default();
-    if target.topic.settings.is_scheduled {
-        delayed::admit(cx, target.topic, &view, &records)?;
-    }
-    let admitted = cx.shared.logs.admit(target.image, target.topic, &records);
-    admitted.map_err(|why| PartitionResult::explained(ErrorCode::KafkaStorageError, why))?;
-    let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
-    let mut limits = limits(cx, target.topic);
-    // The refusal of a timestamp is final, and this broker's time may be the wrong one.
-    let doubt = cx.connection.clock_doubt;
-    let lead = cx.connection.clock_lead;
-    limits.before_max_ms = limits.before_max_ms.saturating_add(doubt.max(lead.saturating_neg()));
-    limits.after_max_ms = limits.after_max_ms.saturating_add(lead.max(0));
-    if doubt == i64::MAX {
-        limits.after_max_ms = i64::MAX;
-    }
-    if target.topic.settings.is_scheduled {
-        scheduled::read_all_timestamps(&mut limits);
-    }
-    let check = CheckJob::new(records, limits, cx.now.wall);
-    let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
-    let check = if is_undecided { check.refusing_conditions() } else { check };
-    let Target { acks, deadline, .. } = target;
-    Ok((Append { partition, acks, deadline, at, id: None, is_pipelined: false, awaits_election: !leads }, check))
-}
-
-/// Returns the base offset that a batch names, and the batch with the base offset 0 that its validation demands.
-fn take_base_offset(batch: &[u8]) -> (Option<Offset>, Bytes) {
-    let mut batch = batch.to_vec();
-    (batch.first_chunk_mut::<8>().map(|field| Offset::from_be_bytes(std::mem::take(field))), batch.into())
-}
-
-/// Returns the validation rules for a batch, derived from the topic's settings and the request version.
-fn limits(cx: &Context<'_>, topic: &Topic) -> BatchLimits {
-    let settings = &topic.settings;
-    BatchLimits {
-        // Cap the topic's limit at `MAX_BATCH`, the largest batch that can be sent to a follower.
-        max_message_bytes: usize::try_from(settings.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
-        timestamp_type: match settings.timestamp_type {
-            TopicTimestampType::CreateTime => TimestampType::CreateTime,
-            TopicTimestampType::LogAppendTime => TimestampType::LogAppendTime,
-        },
-        before_max_ms: settings.timestamp_before_max_ms,
-        after_max_ms: settings.timestamp_after_max_ms,
-        compression: match settings.compression {
-            Compression::Producer => None,
-            Compression::Uncompressed => Some(Codec::None),
-            Compression::Gzip => Some(Codec::Gzip),
-            Compression::Snappy => Some(Codec::Snappy),
-            Compression::Lz4 => Some(Codec::Lz4),
-            Compression::Zstd => Some(Codec::Zstd),
-        },
-        levels: Levels { gzip: settings.gzip_level, zstd: settings.zstd_level },
-        require_key: settings.compact,
-        allow_control: false,
-        allow_zstd: cx.version >= ZSTD_FROM,
-        distrust_headers: distrusts_headers(cx),
-        is_conditional: settings.conditional_bytes.is_some(),
-        has_schemas: settings.validation.map(|strategy| strategy.is_some()),
-    }
-}
-
-/// A header that contradicts its compressed records would give consumers wrong offsets, and searches wrong times.
-#[mutation(TrustCompressedHeader => false)]
-fn distrusts_headers(cx: &Context<'_>) -> bool {
-    cx.settings.checks_compressed
+    let admitted = policy.admit(cx.client(), target.terms, &view, data.records.unwrap_or_default())?;
+    Ok((admitted, !leads))
 }

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
+use millrace_metadata::Image;
 use millrace_metadata::config::{
     CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
     GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
@@ -12,7 +13,6 @@ use millrace_metadata::config::{
     SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS,
 };
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{Image, Topic};
 use millrace_pools::Owner;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
@@ -25,13 +25,6 @@ pub(crate) struct ImageCatalog {
     names: OnceLock<Arc<[Arc<str>]>>,
     /// Each request needs the replaced topics, and a restore can have many thousands of copies to search.
     replaced: OnceLock<Vec<Arc<str>>>,
-}
-
-/// Whether an unfinished undo has put `topic` in the place of another one, in which consumers may have positions.
-pub(crate) fn is_replacing(image: &Image, topic: &Topic) -> bool {
-    let tiering = image.tiering();
-    tiering.awaits_offsets(topic)
-        && tiering.copies.get(&*topic.name).and_then(|copy| copy.running_undo()?.replaces).is_some()
 }
 
 impl ImageCatalog {
@@ -84,7 +77,7 @@ impl Catalog for ImageCatalog {
     fn replaced_topics(&self) -> &[Arc<str>] {
         let collect = || {
             let topics = self.image.tiering().copies.keys().filter_map(|name| self.image.topic(name));
-            topics.filter(|topic| is_replacing(&self.image, topic)).map(|topic| Arc::clone(&topic.name)).collect()
+            topics.filter(|topic| topic.policy.is_replacing).map(|topic| Arc::clone(&topic.name)).collect()
         };
         self.replaced.get_or_init(collect).as_slice()
     }

@@ -2,19 +2,16 @@
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::{Image, Topic};
-use millrace_mutation::mutation;
-use millrace_protocol::BatchHeader;
+use millrace_metadata::Image;
 use millrace_replica::PartitionView;
-use millrace_storage::{AbortedTransaction, ReadError, Slice, WarmJob};
+use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::Target;
-use crate::api::share::abortions;
-use crate::api::{Context, adopted, lookup};
+use crate::api::{Context, lookup};
 use crate::fetch_session::TopicKey;
-use crate::group::catalog::is_replacing;
+use crate::policy::{Policy, Readable};
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
@@ -49,7 +46,7 @@ pub(super) struct Outcome {
     pub(super) cold: Option<WarmJob>,
     /// Whether the records are in the store, and have not arrived yet.
     pub(super) awaits_store: bool,
-    /// Whether the error passes by itself: a mirror has yet to reach the fetch offset, or an undo has yet to end.
+    /// Whether the error passes by itself.
     is_early: bool,
     /// In a scheduled topic, the time at which the batch after `records` is due.
     pub(super) due: Option<Timestamp>,
@@ -69,8 +66,8 @@ pub(super) struct Consumer {
     pub(super) committed_only: bool,
     /// Whether the consumer may read from a follower (KIP-392).
     pub(super) any_replica: bool,
-    /// Whether it copies or shows the log, and so gets records that are not due.
-    pub(super) ignores_delays: bool,
+    /// Whether it copies the log, instead of processing its records.
+    pub(super) copies: bool,
     /// The consumer's rack; empty when the request has none.
     pub(super) rack: StrBytes,
 }
@@ -140,7 +137,7 @@ impl Outcome {
 
     /// Whether the result is final, so the fetch need not wait. A storage error is not final: the records may be
     /// repaired during the wait, and an immediate error would only make the client retry at once. The same holds
-    /// beyond the end of a mirror, and during an undo.
+    /// for records that the topic's policy expects later.
     pub(super) fn is_final(&self) -> bool {
         let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError) && !self.is_early;
         is_error || self.preferred.is_some() || self.diverging.is_some()
@@ -172,21 +169,19 @@ pub(super) fn read(
     };
     let known_epoch = target.wanted.leader_epoch;
     let seen = view.log.high_watermark();
+    let policy = Policy::new(image, topic);
+    let readable = policy.readable(cx.client(), consumer.copies);
     let found = match serves(cx, &view, known_epoch, consumer) {
         Err(error) => Err(error),
-        // The position may be one in the replaced topic, until the consumer's coordinator has fenced it (rule B26).
-        Ok(()) if is_replacing(image, topic) && !cx.connection.origin.is_local => {
+        Ok(()) if readable == Readable::NotYet => {
             Ok(Outcome { is_early: true, seen, ..Outcome::failed(Some(partition), ErrorCode::OffsetNotAvailable) })
         }
         Ok(()) => match nearer(cx, image, &view, target, consumer) {
             // Only the leader is sure to know where a foreign epoch ends.
-            Some(broker) if !topic.is_foreign(target.wanted.last_epoch) => {
+            Some(broker) if !policy.is_foreign(target.wanted.last_epoch) => {
                 Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) })
             }
-            _ => {
-                let now = (topic.settings.is_scheduled && !consumer.ignores_delays).then_some(cx.now.wall);
-                slice(cx.tiers(&view), topic, target, consumer.committed_only, now, budget)
-            }
+            _ => slice(cx.tiers(&view), policy, target, consumer.committed_only, readable, budget),
         },
     };
     let failed = |error| Outcome { seen, ..Outcome::failed(Some(partition), error) };
@@ -241,14 +236,18 @@ fn nearer(
 
 /// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so, returns
 /// the last epoch that both share and its end offset.
-fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+fn diverging(
+    policy: Policy<'_>,
+    view: &PartitionView,
+    target: &Target,
+) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let last = target.wanted.last_epoch;
     let from = target.wanted.offset;
     if last < 0 {
         return Ok(None);
     }
     let (epoch, end) =
-        adopted::foreign_end(topic, view, last)?.map_or_else(|| view.log.epoch_end_offset(last), |end| (last, end));
+        policy.foreign_end(view, last)?.map_or_else(|| view.log.epoch_end_offset(last), |end| (last, end));
     if epoch < 0 || end < 0 || from < view.log.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
@@ -256,33 +255,17 @@ fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Opt
     if parts && view.hides(end) { Err(ErrorCode::KafkaStorageError) } else { Ok(parts.then_some((epoch, end))) }
 }
 
-/// Cuts `slice` in front of its first batch that is not due at `now`, and returns that batch's time (queues Q4).
-#[mutation(FetchBeforeDue => None)]
-fn cut_at_due(slice: &mut Slice, aborted: &[AbortedTransaction], now: Timestamp) -> Option<Timestamp> {
-    let mut length = 0;
-    let is_aborted = abortions(aborted);
-    loop {
-        let header = BatchHeader::parse(slice.bytes.get(length..)?).ok()?;
-        if !header.is_control() && header.latest_timestamp() > now && !is_aborted(&header) {
-            slice.bytes.truncate(length);
-            slice.next = header.base_offset;
-            return Some(header.latest_timestamp());
-        }
-        length += header.size();
-    }
-}
-
-/// Reads the records of `target`. With a time `now`, they end in front of the first batch that is not due.
+/// Reads the records of `target`.
 fn slice(
     mut tiers: BothTiers<'_>,
-    topic: &Topic,
+    policy: Policy<'_>,
     target: &Target,
     committed_only: bool,
-    now: Option<Timestamp>,
+    shown: Readable,
     budget: &mut Budget,
 ) -> Result<Outcome, ErrorCode> {
     let view = tiers.view;
-    if let Some(parts) = diverging(topic, view, target)? {
+    if let Some(parts) = diverging(policy, view, target)? {
         return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
     }
     let log = &view.log;
@@ -302,7 +285,7 @@ fn slice(
         // retry.
         return Err(ErrorCode::OffsetNotAvailable);
     }
-    if from > log.log_end().max(end) && topic.adopted.is_some() && view.cut().is_none() {
+    if from > log.log_end().max(end) && policy.follows_another_log(view) {
         let outcome = Outcome::failed(Some(view.partition), ErrorCode::OffsetNotAvailable);
         return Ok(Outcome { is_early: true, seen: high_watermark, ..outcome });
     }
@@ -332,7 +315,7 @@ fn slice(
             }
         };
         let mut slice = log.without_empty_runs(slice, end.min(readable));
-        outcome.due = now.and_then(|now| cut_at_due(&mut slice, &aborted, now));
+        outcome.due = shown.withhold(&mut slice, &aborted);
         outcome.has_more = outcome.due.is_none() && (slice.is_older || slice.next < end.min(readable));
         outcome.offsets = slice.next.saturating_sub(slice.first.max(from));
         outcome.records = slice.bytes;

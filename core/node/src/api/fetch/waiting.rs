@@ -80,8 +80,7 @@ impl PendingFetch {
             consumer: Consumer {
                 committed_only: request.isolation_level == READ_COMMITTED,
                 any_replica: cx.version >= FOLLOWERS_FROM,
-                ignores_delays: cx.connection.origin.is_local
-                    || request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG),
+                copies: request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG),
                 rack: request.rack_id.clone(),
             },
             deadline: deadline::after_ms(cx.now, request.max_wait_ms).min(cx.connection.session_end),

@@ -11,7 +11,7 @@ pub(super) struct Append {
     pub(super) partition: TopicPartition,
     pub(super) acks: Acks,
     pub(super) deadline: Instant,
-    /// The offset that the batch must get, if it is one of the schema registry.
+    /// The offset that the batch must get, if its producer has chosen one.
     pub(super) at: Option<Offset>,
     pub(super) id: Option<BatchId>,
     /// Whether the producer's previous batch is unacknowledged.

@@ -1,12 +1,12 @@
 //! The result for one partition's records, and its entry in the response.
 
+use bytes::Bytes;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_protocol::BatchError;
-use millrace_protocol::conditional::{Refusal, TAG, Unmet};
 use millrace_replica::PartitionAnswer;
 use millrace_storage::AppendError;
 use millrace_types::{ErrorCode, Offset, Timestamp, TopicPartition};
@@ -14,6 +14,7 @@ use millrace_types::{ErrorCode, Offset, Timestamp, TopicPartition};
 use crate::api::Context;
 use crate::api::leaders::{LeaderEndpoint, Leaders};
 use crate::call::Answer;
+use crate::policy::Refusal;
 
 /// First version with messages for errors (KIP-467).
 const MESSAGES_FROM: i16 = 8;
@@ -32,9 +33,15 @@ pub(super) struct PartitionResult {
     message: Option<String>,
     /// The indexes within the batch of the records that caused the error, each with a reason of its own if it has one.
     records: Vec<(i32, Option<StrBytes>)>,
-    unmet: Option<Box<Unmet>>,
+    details: Option<Box<(i32, Bytes)>>,
     /// The partition, if the client may have to be redirected to its leader.
     partition: Option<TopicPartition>,
+}
+
+impl From<Refusal> for PartitionResult {
+    fn from(Refusal { code, message, records, details }: Refusal) -> Self {
+        Self { message, records, details: details.map(Box::new), ..Self::refused(code) }
+    }
 }
 
 impl PartitionResult {
@@ -47,7 +54,7 @@ impl PartitionResult {
             log_start: -1,
             message: None,
             records: Vec::new(),
-            unmet: None,
+            details: None,
             partition: None,
         }
     }
@@ -55,35 +62,6 @@ impl PartitionResult {
     /// The result when nothing was appended, with a message for the client.
     pub(super) fn explained(error: ErrorCode, why: impl Into<String>) -> Self {
         Self { message: Some(why.into()), ..Self::refused(error) }
-    }
-
-    /// Replaces the message for the client.
-    pub(super) fn reworded(self, why: String) -> Self {
-        Self { message: Some(why), ..self }
-    }
-
-    /// The result for an invalid batch.
-    pub(super) fn bad_batch(error: &BatchError) -> Self {
-        Self {
-            message: Some(error.to_string()),
-            records: error.records().iter().map(|record| (*record, None)).collect(),
-            ..Self::refused(error.error_code())
-        }
-    }
-
-    /// The result for a batch with these invalid records, if there are any.
-    pub(super) fn of_records(mut faults: Vec<(i32, StrBytes)>) -> Option<Self> {
-        faults.sort_by_key(|(record, _)| *record);
-        faults.dedup_by_key(|(record, _)| *record);
-        let refusal = Self::explained(ErrorCode::InvalidRecord, faults.first()?.1.as_str());
-        Some(Self { records: faults.into_iter().map(|(record, reason)| (record, Some(reason))).collect(), ..refusal })
-    }
-
-    /// The result for a batch that a topic with conditional appends has refused.
-    pub(super) fn declined(refusal: Refusal) -> Self {
-        let result = Self::explained(refusal.error_code(), refusal.to_string());
-        let Refusal::Unmet(unmet) = refusal else { return result };
-        Self { records: vec![(unmet.record, None)], unmet: Some(Box::new(unmet)), ..result }
     }
 
     /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.
@@ -99,12 +77,12 @@ impl PartitionResult {
             }
             Answer::Partition(PartitionAnswer::Refused { error, log_start }) => {
                 let base = match &error {
-                    AppendError::Batch(error) => Self::bad_batch(error),
+                    AppendError::Batch(error) => Refusal::from(error).into(),
                     error => Self { message: Some(error.to_string()), ..Self::refused(error.error_code()) },
                 };
                 Self { log_start, ..base }
             }
-            Answer::Partition(PartitionAnswer::Declined(refusal)) => Self::declined(refusal),
+            Answer::Partition(PartitionAnswer::Declined(refusal)) => Refusal::from(refusal).into(),
             Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => Self::refused(error),
             Answer::Partition(_)
             | Answer::Group(_)
@@ -152,9 +130,7 @@ impl PartitionResult {
                 response.record_errors.push(blamed.with_batch_index_error_message(reason.or_else(|| message.clone())));
             }
             response.error_message = message;
-            if let Some(unmet) = self.unmet {
-                response.unknown_tagged_fields.insert(TAG, unmet.encode());
-            }
+            response.unknown_tagged_fields.extend(self.details.map(|field| *field));
         }
         response
     }

@@ -14,8 +14,6 @@ use uuid::Uuid;
 
 use super::append::{Append, ResponseIndex};
 use super::respond::{self, PartitionResult};
-use super::scheduled;
-use super::schemas::{ValidatedBatch, Validation};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::access::Resource;
 use crate::api::elections::Wait;
@@ -23,6 +21,7 @@ use crate::api::leaders::Leaders;
 use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
+use crate::policy::{self, Decided, Policy, Validation, ValidationStep};
 use crate::wire::{self, WireError};
 
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
@@ -70,7 +69,9 @@ pub(super) struct PendingProduce {
     step_bytes: usize,
     /// The batches that are left to later steps, with their sizes.
     later: VecDeque<(Append, ResponseIndex, CheckJob, usize)>,
-    validation: Validation,
+    validation: Validation<(Append, ResponseIndex)>,
+    /// The token of the call that `validation` waits for.
+    validation_call: Option<u64>,
     verifier: Verifier,
     /// Whether the step that has checked the permissions is over.
     has_waited: bool,
@@ -97,7 +98,8 @@ impl PendingProduce {
             checking: None,
             step_bytes: 0,
             later: VecDeque::new(),
-            validation: Validation::default(),
+            validation: Validation::new(),
+            validation_call: None,
             verifier,
             has_waited: false,
             recheck: Instant::NEVER,
@@ -147,34 +149,39 @@ impl PendingProduce {
         match check.run() {
             Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
             Err(error) => {
-                let result = scheduled::refusal(cx, append.partition, &error);
+                let result = invalid(cx, append.partition, &error);
                 self.conclude(cx, append, response_index, result);
             }
         }
     }
 
-    /// Passes a well-formed batch on, to the validation of its schemas if its topic has one.
-    fn admit(&mut self, cx: &mut Context<'_>, mut batch: Batch) {
-        self.memory += batch.batches.added_memory();
-        let Some(named) = batch.batches.take_schemas() else { return self.decide(cx, (batch, None)) };
-        self.memory += named.memory();
-        self.validation.add(batch, named);
-        self.validate(cx);
-    }
-
-    fn validate(&mut self, cx: &mut Context<'_>) {
-        while let Some(decided) = self.validation.next(cx) {
-            self.decide(cx, decided);
+    /// Passes a well-formed batch on, to its validation if its topic has one.
+    fn admit(&mut self, cx: &mut Context<'_>, Batch { append, response_index, batches }: Batch) {
+        self.memory += batches.added_memory();
+        match self.validation.add((append, response_index), append.partition.topic, batches, &mut self.memory) {
+            Some((item, batches)) => self.decide(cx, (item, Ok(batches))),
+            None => self.validate(cx),
         }
     }
 
-    fn decide(&mut self, cx: &mut Context<'_>, decided: ValidatedBatch) {
-        let (batch, refusal) = decided;
-        let admission = match refusal {
-            Some(result) => Admission::Refuse(batch, result),
-            None => self.verifier.admit(cx, batch),
-        };
-        self.proceed(cx, admission);
+    fn validate(&mut self, cx: &mut Context<'_>) {
+        let image = cx.image();
+        while let Some(step) = self.validation.next(cx.client(), &image) {
+            match step {
+                ValidationStep::Decided(decided) => self.decide(cx, decided),
+                ValidationStep::Ask(call) => self.validation_call = Some(cx.call_service(call)),
+            }
+        }
+    }
+
+    fn decide(&mut self, cx: &mut Context<'_>, decided: Decided<(Append, ResponseIndex)>) {
+        match decided {
+            ((append, response_index), Ok(batches)) => {
+                let admission = self.verifier.admit(cx, Batch { append, response_index, batches });
+                self.proceed(cx, admission);
+            }
+            ((append, response_index), Err(refusal)) => self.conclude(cx, append, response_index, refusal.into()),
+        }
     }
 
     /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
@@ -188,7 +195,7 @@ impl PendingProduce {
                     return self.conclude(cx, append, response_index, PartitionResult::refused(refusal));
                 }
                 batches.set_pipelined(append.is_pipelined);
-                let may_wait = batches.keyed().is_some_and(|batch| !batch.wait().is_zero());
+                let may_wait = policy::may_wait_in_replica(&batches);
                 // The HTTP interface checks the waits of its own clients.
                 if (may_wait || append.awaits_election)
                     && !cx.connection.origin.is_local
@@ -346,6 +353,11 @@ impl PendingProduce {
     }
 }
 
+fn invalid(cx: &Context<'_>, partition: TopicPartition, error: &BatchError) -> PartitionResult {
+    let image = cx.directory.image();
+    Policy::of_partition(&image, partition).map_or_else(|| error.into(), |policy| policy.explain(error)).into()
+}
+
 fn entry_of(response: &mut ProduceResponse, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
     let (topic, partition) = response_index;
     response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
@@ -356,8 +368,10 @@ impl Waiting for PendingProduce {
         if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
             return self.go_on(cx);
         }
-        if self.validation.has_asked(token) {
-            self.validation.answered(cx, &answer.routed()).into_iter().for_each(|decided| self.decide(cx, decided));
+        if self.validation_call.take_if(|call| *call == token).is_some() {
+            for decided in self.validation.answered(cx.client(), &cx.image(), &answer.routed()) {
+                self.decide(cx, decided);
+            }
             self.validate(cx);
             return self.finish_if_complete(cx);
         }
@@ -392,18 +406,18 @@ impl Waiting for PendingProduce {
     ) -> Result<Resume, WireError> {
         let Some((append, response_index)) = self.checking.take() else { return Ok(Resume::Wait) };
         self.check_next(cx);
-        // The header of a compressed batch may have hidden a delay until now.
+        let image = cx.directory.image();
         if let Ok(batches) = &checked
-            && scheduled::max_delay_ms(cx, append.partition).is_some()
-            && let Err(result) = super::delayed::check(cx, append.partition, &batches.header().to_bytes(), |_| true)
+            && let Some(policy) = Policy::of_partition(&image, append.partition)
+            && let Err(refusal) = policy.admit_corrected(cx.client(), append.partition, batches.header())
         {
-            self.conclude(cx, append, response_index, result);
+            self.conclude(cx, append, response_index, refusal.into());
             return self.finish_if_complete(cx);
         }
         match checked {
             Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
             Err(error) => {
-                let result = scheduled::refusal(cx, append.partition, &error);
+                let result = invalid(cx, append.partition, &error);
                 self.conclude(cx, append, response_index, result);
             }
         }

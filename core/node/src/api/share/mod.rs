@@ -21,7 +21,7 @@ use millrace_coordinator::{Catalog, Refusal};
 use millrace_metadata::membership::Feature;
 use millrace_types::ErrorCode;
 
-pub(super) use offer::{Wanted, abortions};
+pub(super) use offer::Wanted;
 pub(super) use part::Part;
 pub(crate) use session::close_share_sessions;
 pub(super) use session::{Named, Request};

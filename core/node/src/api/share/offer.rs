@@ -1,6 +1,5 @@
 //! Reads a partition for a share group, and lists the batches that the group's coordinator may hand out.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
 use super::part::Part;
 use super::planned::first_plan;
 use super::records::batches;
+use crate::aborted::AbortedBatches;
 use crate::dead_letters::REDRIVE_GROUP;
 use crate::remote::{BothTiers, RemoteReadError};
 
@@ -212,14 +212,15 @@ impl Offers {
     /// Lists the batches of `slice` that have records for the group.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
         let bytes = &*slice.bytes;
-        let is_aborted = abortions(aborted);
+        let aborted = AbortedBatches::new(aborted);
         let mut offer = Offer { from, to: from, ..Offer::default() };
         for (header, place) in batches(bytes) {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
             };
             self.bytes += batch.len();
-            for span in self.spans(&header, batch, is_aborted(&header)).into_iter().filter(|span| *span.end() >= from) {
+            let spans = self.spans(&header, batch, aborted.contains(&header));
+            for span in spans.into_iter().filter(|span| *span.end() >= from) {
                 if self.batches == 0 {
                     return offer;
                 }
@@ -290,15 +291,5 @@ impl Offers {
 
     fn is_full(&self) -> bool {
         self.records <= 0 || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
-    }
-}
-
-/// Returns a function that tells whether a batch belongs to one of the `aborted` transactions.
-pub(in crate::api) fn abortions(aborted: &[AbortedTransaction]) -> impl Fn(&BatchHeader) -> bool + use<> {
-    let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
-    let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
-    move |header| {
-        let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
-        header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
     }
 }

@@ -9,9 +9,10 @@ use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
 use millrace_storage::LogView;
 use millrace_types::{Offset, Timestamp};
 
-use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions};
+use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers};
 use super::part::Part;
 use super::records::{BatchReader, batches};
+use crate::aborted::AbortedBatches;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
@@ -111,14 +112,14 @@ impl Offers {
                 break;
             }
             let reached = listing.offer.to;
-            let is_aborted = abortions(&aborted);
+            let aborted = AbortedBatches::new(&aborted);
             let mut length = 0;
             for (header, place) in batches(&slice.bytes) {
                 let is_needed = listing.wanted(header.last_offset().saturating_add(1)).next().is_some();
                 if !is_needed || self.is_spent() {
                     break;
                 }
-                self.list_batch(&mut listing, &header, &slice.bytes.slice(place.clone()), is_aborted(&header));
+                self.list_batch(&mut listing, &header, &slice.bytes.slice(place.clone()), aborted.contains(&header));
                 length = place.end;
             }
             if listing.offer.to == reached {
