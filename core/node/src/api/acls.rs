@@ -66,7 +66,7 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let size = cx.directory.image().security().acls().count();
     let make =
         move |cx: &Context<'_>| response.with_resources(resources(cx.directory.image().security().acls(), &filter));
-    cx.answer(ApiKey::DescribeAcls, size, Source::Directory, || body, make).map(Step::from)
+    cx.answer(ApiKey::DescribeAcls, size, Source::Directory, || body, make)
 }
 
 /// Returns the ACLs that `filter` selects, grouped by their resource pattern.

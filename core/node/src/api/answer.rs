@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 
-use super::{Checks, Context, Outbox, Resume, Step};
+use super::{Checks, Context, Outbox, Step};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::responses::{ArrivalTime, CacheKey};
 use crate::wire::{self, Frame, Response, WireError};
@@ -25,30 +25,6 @@ pub(super) enum Source {
     ///
     /// So the response is reused only for requests that arrived before the broker began to build it.
     Moment,
-}
-
-/// A response, or the work that builds it.
-pub(super) enum Answered {
-    Ready(Frame),
-    Build(BuildJob),
-}
-
-impl From<Answered> for Step {
-    fn from(answered: Answered) -> Self {
-        match answered {
-            Answered::Ready(frame) => Self::Reply(frame),
-            Answered::Build(job) => Self::Build(job),
-        }
-    }
-}
-
-impl From<Answered> for Resume {
-    fn from(answered: Answered) -> Self {
-        match answered {
-            Answered::Ready(frame) => Self::Reply(frame),
-            Answered::Build(job) => Self::Build(job),
-        }
-    }
 }
 
 /// Builds a large response, on a worker thread.
@@ -84,16 +60,16 @@ impl Context<'_> {
         source: Source,
         request: impl FnOnce() -> Bytes,
         make: impl FnOnce(&Context<'_>) -> R + Send + 'static,
-    ) -> Result<Answered, WireError> {
+    ) -> Result<Step, WireError> {
         let version = self.version;
         // A response with an injected error must neither come from the cache nor enter it.
         if size < LARGE_RESPONSE_ITEMS || self.connection.injected.is_some() {
-            return wire::encode_body(&make(self), version).map(Answered::Ready);
+            return wire::encode_body(&make(self), version).map(Step::Reply);
         }
         let question = self.question(api, request());
         let asked = self.shared.responses.ask(self.directory.generation());
         if let Some(body) = self.shared.responses.find(&question, asked) {
-            return Ok(Answered::Ready(body));
+            return Ok(Step::Reply(body));
         }
         Ok(self.build(asked, source, move || (question, make)))
     }
@@ -106,7 +82,7 @@ impl Context<'_> {
         &self,
         api: ApiKey,
         prepare: impl FnOnce() -> (Bytes, M) + Send + 'static,
-    ) -> Answered {
+    ) -> Step {
         let question = self.question(api, Bytes::new());
         self.build(self.shared.responses.ask(self.directory.generation()), Source::Directory, move || {
             let (request, make) = prepare();
@@ -125,14 +101,14 @@ impl Context<'_> {
         asked: ArrivalTime,
         source: Source,
         prepare: impl FnOnce() -> (CacheKey, M) + Send + 'static,
-    ) -> Answered {
+    ) -> Step {
         // The principal of a SASL login is not in the connection's own origin.
         let origin = Origin { principal: self.connection.principal.clone(), ..self.connection.origin.clone() };
         let version = self.version;
         let shared = self.shared.clone();
         let now = self.now;
         let id = self.connection.id;
-        Answered::Build(BuildJob(Box::new(move || {
+        Step::Build(BuildJob(Box::new(move || {
             let (question, make) = prepare();
             let generation = || (source == Source::Directory).then(|| shared.directory.generation());
             shared.responses.find_or_build(&question, asked, generation, || {

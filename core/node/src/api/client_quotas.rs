@@ -80,7 +80,7 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let image = cx.directory.image();
         response.with_entries(Some(image.security().quotas().filter(is_selected).map(described).collect()))
     };
-    cx.answer(ApiKey::DescribeClientQuotas, size, Source::Directory, || body, make).map(Step::from)
+    cx.answer(ApiKey::DescribeClientQuotas, size, Source::Directory, || body, make)
 }
 
 /// Returns the condition on each of the [`TYPES`].

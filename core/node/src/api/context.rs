@@ -148,9 +148,8 @@ impl Context<'_> {
     /// Sets a watch: asks the replica to report when its high watermark exceeds `beyond`. Does nothing if `partition`
     /// is already watched.
     ///
-    /// The watch belongs to the connection and outlives this request. When it fires,
-    /// [`advanced`](super::Waiting::advanced) is called on whichever request is waiting. Returns `false` if the replica
-    /// has refused a watch since the last fetch began.
+    /// The watch belongs to the connection and outlives this request. When it fires, whichever request is waiting gets
+    /// [`Advanced`](super::Event::Advanced). Returns `false` if the replica has refused a watch since the last fetch began.
     pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset, log_start: Option<Offset>) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;
@@ -171,16 +170,16 @@ impl Context<'_> {
         }
     }
 
-    /// Queues a job that loads a file range into the page cache on a storage thread. When the job is done,
-    /// [`warmed`](super::Waiting::warmed) is called with the returned token.
+    /// Queues a job that loads a file range into the page cache on a storage thread. When the job is done, the request
+    /// gets [`Warmed`](super::Event::Warmed) with the returned token.
     pub(crate) fn warm(&mut self, job: WarmJob) -> u64 {
         let token = self.out.token();
         self.out.warms.push((token, job));
         token
     }
 
-    /// Returns the records of `view` in both tiers. If a read needs a download, then
-    /// [`downloaded`](super::Waiting::downloaded) is called later.
+    /// Returns the records of `view` in both tiers. If a read needs a download, the request later gets
+    /// [`Downloaded`](super::Event::Downloaded).
     pub(crate) fn tiers<'a>(&'a mut self, view: &'a PartitionView) -> BothTiers<'a> {
         let consumer = self.connection.serial;
         let client = Some(&*self.connection);
@@ -188,7 +187,7 @@ impl Context<'_> {
         BothTiers { front: self.shared, view, consumer, client, now, downloads: &mut self.out.downloads }
     }
 
-    /// Queues a job that validates records on a worker thread; [`checked`](super::Waiting::checked) gets the result.
+    /// Queues a job that validates records on a worker thread. [`Checked`](super::Event::Checked) has the result.
     pub(crate) fn check(&mut self, job: CheckJob) {
         let token = self.out.token();
         self.out.checks.push((token, job));

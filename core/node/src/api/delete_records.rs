@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::task::Poll;
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
@@ -15,7 +16,7 @@ use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::access::Resource;
 use super::queue_guard::Guard;
-use super::{Api, Context, Resume, Step, Waiting, lookup};
+use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
 use crate::policy::Policy;
@@ -155,9 +156,10 @@ impl PendingDelete {
 }
 
 impl Waiting for PendingDelete {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        let Event::Answer { token, answer } = event else { return Ok(Poll::Pending) };
         let Some(result) = self.slot(token) else {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         };
         match answer {
             Answer::Partition(PartitionAnswer::Deleted { low_watermark }) => result.low_watermark = low_watermark,
@@ -175,9 +177,9 @@ impl Waiting for PendingDelete {
         }
         self.left -= 1;
         if self.left > 0 {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
-        Ok(Resume::Reply(wire::encode_body(&self.response, cx.version)?))
+        cx.reply(&self.response).map(Poll::Ready)
     }
 }
 

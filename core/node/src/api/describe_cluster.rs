@@ -1,6 +1,8 @@
 //! `DescribeCluster` (key 60): the cluster id and the brokers (KIP-700). On request the response includes unreachable
 //! brokers, which Kafka calls fenced (KIP-1073).
 
+use std::task::Poll;
+
 use bytes::Bytes;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -11,8 +13,7 @@ use millrace_types::acl::Operation;
 
 use super::access::Resource;
 use super::reports::{self, OperationReport};
-use super::{Api, Context, Resume, Step, Waiting, authorized, lookup, referral};
-use crate::call::Answer;
+use super::{Api, Context, Event, Progress, Step, Waiting, authorized, lookup, referral};
 use crate::command::{COMMAND_TAG, ClientCommand, MAX_COMMAND, ServiceCall};
 use crate::wire::{self, WireError};
 
@@ -97,7 +98,8 @@ fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 struct PendingDescribe;
 
 impl Waiting for PendingDescribe {
-    fn resume(&mut self, cx: &mut Context<'_>, _token: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        let Event::Answer { answer, .. } = event else { return Ok(Poll::Pending) };
         let response = match answer.routed() {
             RoutedAnswer::Data(result) => {
                 DescribeClusterResponse::default().with_unknown_tagged_field(COMMAND_TAG, result)
@@ -105,7 +107,7 @@ impl Waiting for PendingDescribe {
             RoutedAnswer::Failed(error) => failed(error),
             _ => failed(ErrorCode::UnknownServerError),
         };
-        cx.reply(&response).map(Resume::from)
+        cx.reply(&response).map(Poll::Ready)
     }
 }
 

@@ -47,9 +47,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let size = request.resources.len().saturating_mul(KEYS_PER_RESOURCE);
     let has_loggers = request.resources.iter().any(|resource| resource.resource_type == BROKER_LOGGER);
     let source = if has_loggers { Source::Moment } else { Source::Directory };
-    let answered =
-        cx.answer(API.key, size, source, || Bytes::copy_from_slice(&body), move |cx| describe_all(cx, &request))?;
-    Ok(answered.into())
+    cx.answer(API.key, size, source, || Bytes::copy_from_slice(&body), move |cx| describe_all(cx, &request))
 }
 
 fn describe_all(cx: &Context<'_>, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {

@@ -39,9 +39,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         .map_or_else(|| cx.directory.len(), |topics| topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
     // The response cache cannot detect that a log's size has changed. With `Source::Moment`, a cached response is
     // reused only for requests that arrived before the broker began to build it, so no client gets stale sizes.
-    let answered =
-        cx.answer(API.key, size, Source::Moment, || Bytes::copy_from_slice(&body), move |cx| describe(cx, &request))?;
-    Ok(answered.into())
+    cx.answer(API.key, size, Source::Moment, || Bytes::copy_from_slice(&body), move |cx| describe(cx, &request))
 }
 
 fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {

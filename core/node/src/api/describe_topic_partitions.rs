@@ -31,14 +31,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let limit = limit(cx, &request);
     let size = limit.min(cx.image().partition_count());
-    let answered = cx.answer(
+    cx.answer(
         API.key,
         size,
         Source::Directory,
         || Bytes::copy_from_slice(&body),
         move |cx| describe(cx, request, limit),
-    )?;
-    Ok(answered.into())
+    )
 }
 
 /// Returns the maximum number of partitions in one response.

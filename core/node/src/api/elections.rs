@@ -5,6 +5,7 @@
 //! before the broker names leaders in a response, it asks the kernel whether a connection to another broker has been
 //! closed. If so, the request waits up to 100 ms, until the broker has updated which peers are reachable.
 
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +13,7 @@ use kafka_protocol::messages::ApiKey;
 use millrace_cluster::leaders::{ELECTION_WAIT, LeaderQuery};
 use millrace_types::{Instant, TopicPartition};
 
-use super::{Context, Resume, Step, Waiting, referral};
-use crate::call::Answer;
+use super::{Context, Event, Overlap, Progress, Step, Waiting, referral};
 use crate::wire::WireError;
 
 /// Responses are sent in request order, so a request that waits for an election holds up later responses. Once a later
@@ -122,21 +122,25 @@ struct HeldRequest {
 }
 
 impl HeldRequest {
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Progress {
         if self.wait.goes_on(cx) {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
-        (self.handle)(cx, std::mem::take(&mut self.body)).map(Resume::from)
+        (self.handle)(cx, std::mem::take(&mut self.body)).map(Poll::Ready)
     }
 }
 
 impl Waiting for HeldRequest {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Result<Resume, WireError> {
-        if self.wait.is_for(token) { self.go_on(cx) } else { Ok(Resume::Wait) }
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, .. } if self.wait.is_for(token) => self.go_on(cx),
+            Event::Expired => self.go_on(cx),
+            _ => Ok(Poll::Pending),
+        }
     }
 
-    fn lets_others_begin(&self) -> bool {
-        self.changes_nothing
+    fn overlap(&self) -> Overlap {
+        if self.changes_nothing { Overlap::All } else { Overlap::None }
     }
 
     fn hurry(&mut self, now: Instant) {
@@ -145,9 +149,5 @@ impl Waiting for HeldRequest {
 
     fn deadline(&self) -> Instant {
         self.wait.deadline()
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.go_on(cx)
     }
 }

@@ -35,7 +35,7 @@ use self::read::Outcome;
 use self::waiting::PendingFetch;
 use super::access::Resource;
 use super::step::STEP_BYTES;
-use super::{Api, Context, Resume, Step};
+use super::{Api, Context, Step};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
 use crate::wire::{self, WireError};
 
@@ -69,15 +69,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Ok(opened) => opened,
         Err(error) => return Ok(Step::Reply(respond::refusal(cx, error)?)),
     };
-    let mut fetching = Box::new(PendingFetch::new(cx, &request, opened));
-    match fetching.read_on(cx, STEP_BYTES)? {
-        Resume::Wait => Ok(Step::Wait(fetching)),
-        Resume::Become(waiting) => Ok(Step::Wait(waiting)),
-        Resume::Reply(frame) => Ok(Step::Reply(frame)),
-        Resume::Build(job) => Ok(Step::Build(job)),
-        Resume::Silent => Ok(Step::Silent),
-        Resume::Close(why) => Ok(Step::Close(why)),
-    }
+    let mut fetching = PendingFetch::new(cx, &request, opened);
+    Ok(Step::first(fetching.read_on(cx, STEP_BYTES)?, fetching))
 }
 
 /// Answers a client that is over its quota, without any partition. The request's changes to its session still apply.

@@ -1,8 +1,10 @@
 //! A request that makes several calls, and responds when all of them are answered.
 
+use std::task::Poll;
+
 use millrace_types::{ErrorCode, Instant};
 
-use super::{Context, Resume, Step, Waiting};
+use super::{Context, Event, Progress, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::wire::WireError;
 
@@ -46,21 +48,26 @@ impl<F> Waiting for PendingGather<F>
 where
     F: FnOnce(&mut Context<'_>, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
 {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
-        let Ok(at) = self.tokens.binary_search(&token) else { return Ok(Resume::Wait) };
-        let Some(slot) = self.answers.get_mut(at).filter(|slot| slot.is_none()) else { return Ok(Resume::Wait) };
-        *slot = Some(answer);
-        self.left -= 1;
-        if self.left > 0 { Ok(Resume::Wait) } else { self.expire(cx) }
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => {
+                let Ok(at) = self.tokens.binary_search(&token) else { return Ok(Poll::Pending) };
+                let earlier = self.answers[at].replace(answer);
+                debug_assert!(earlier.is_none(), "a call is answered once");
+                self.left -= 1;
+                if self.left > 0 {
+                    return Ok(Poll::Pending);
+                }
+            }
+            Event::Expired => {}
+            _ => return Ok(Poll::Pending),
+        }
+        let Some(next) = self.next.take() else { unreachable!("a request gets no event after its next step") };
+        let answers = self.answers.drain(..).map(|answer| answer.unwrap_or(Answer::Gone(ErrorCode::RequestTimedOut)));
+        next(cx, answers.collect()).map(Poll::Ready)
     }
 
     fn deadline(&self) -> Instant {
         self.deadline
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        let Some(next) = self.next.take() else { return Ok(Resume::Wait) };
-        let answers = self.answers.drain(..).map(|answer| answer.unwrap_or(Answer::Gone(ErrorCode::RequestTimedOut)));
-        next(cx, answers.collect()).map(Resume::from)
     }
 }

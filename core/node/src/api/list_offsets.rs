@@ -7,6 +7,7 @@ mod keys;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,11 +24,10 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::access::Resource;
 use super::answer::{LARGE_RESPONSE_ITEMS, Source};
-use super::{Api, Context, Resume, Step, Waiting, lookup};
-use crate::call::Answer;
+use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
 use crate::deadline;
 use crate::remote::RemoteReadError;
-use crate::wire::{self, Frame, WireError};
+use crate::wire::{self, WireError};
 
 /// The API `ListOffsets`.
 pub(super) const API: Api = Api { key: ApiKey::ListOffsets, min: 1, advertised_min: 1, max: 11, handle };
@@ -83,18 +83,17 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL))
     {
         cx.version = cx.version.min(CODEC_MAX);
-        let answered = cx.answer(
+        return cx.answer(
             API.key,
             size,
             Source::Moment,
             || Bytes::copy_from_slice(&body),
             move |cx| PendingListOffsets::new(request).ends(cx),
-        )?;
-        return Ok(answered.into());
+        );
     }
     let mut listing = PendingListOffsets::new(request);
     listing.begin(cx);
-    if listing.is_done() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
+    if listing.is_done() { listing.reply(cx) } else { Ok(Step::Wait(Box::new(listing))) }
 }
 
 /// The position of a partition entry: `(i, j)` means `topics[i].partitions[j]`, in both request and response.
@@ -257,19 +256,15 @@ impl PendingListOffsets {
         }
     }
 
-    fn reply(&self, cx: &Context<'_>) -> Result<Frame, WireError> {
-        wire::encode_body(&self.response, cx.version.min(CODEC_MAX))
-    }
-}
-
-impl Waiting for PendingListOffsets {
-    fn resume(&mut self, _: &mut Context<'_>, _: u64, _: Answer) -> Result<Resume, WireError> {
-        debug_assert!(false, "the request makes no calls");
-        Ok(Resume::Wait)
+    fn reply(&self, cx: &Context<'_>) -> Result<Step, WireError> {
+        wire::encode_body(&self.response, cx.version.min(CODEC_MAX)).map(Step::Reply)
     }
 
-    fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
-        let Some((response_index, rounds)) = self.warming.remove(&token) else { return Ok(Resume::Wait) };
+    /// Looks up the partition whose batches are loaded, and then those that have waited for their turn.
+    fn warmed(&mut self, cx: &mut Context<'_>, token: u64) {
+        let Some((response_index, rounds)) = self.warming.remove(&token) else {
+            unreachable!("the request has started this job")
+        };
         let image = cx.image();
         self.look(cx, &image, response_index, rounds);
         while self.warming.len() < MAX_COLD
@@ -277,24 +272,30 @@ impl Waiting for PendingListOffsets {
         {
             self.look(cx, &image, response_index, 0);
         }
-        if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
     }
 
-    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    /// Continues the searches that wait for the store. Each notices by itself that its time is over.
+    fn search_store_again(&mut self, cx: &mut Context<'_>) {
         let image = cx.image();
         for response_index in self.remote.keys().copied().collect::<Vec<_>>() {
             self.look(cx, &image, response_index, 0);
         }
-        if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
+    }
+}
+
+impl Waiting for PendingListOffsets {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Warmed(token) => self.warmed(cx, token),
+            Event::Downloaded | Event::Expired => self.search_store_again(cx),
+            other => debug_assert!(false, "the request does not wait for {other:?}"),
+        }
+        if self.is_done() { self.reply(cx).map(Poll::Ready) } else { Ok(Poll::Pending) }
     }
 
     fn deadline(&self) -> Instant {
         let ends = self.remote.values().map(|(_, fails_at)| fails_at.map_or(self.timeout, |at| at.min(self.timeout)));
         ends.min().unwrap_or(Instant::NEVER)
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.downloaded(cx)
     }
 }
 

@@ -64,7 +64,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // none.
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let Some(topics) = topics else {
-        return response::answer(cx, None, options).map(Step::from);
+        return response::answer(cx, None, options);
     };
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());
     let early = cx.version < BY_ID;
@@ -73,7 +73,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         // The request is invalid: one of its topics has neither name nor id, or has an id before version 12. As in
         // Kafka, all topics of the request get an error.
         let refused = topics.into_iter().map(|topic| refuse(cx.version, topic)).collect();
-        return response::answer(cx, Some(refused), options).map(Step::from);
+        return response::answer(cx, Some(refused), options);
     }
     if by_id {
         let image = cx.image();
@@ -84,7 +84,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         cx.audit_refusals(Operation::Describe, known.map(|topic| Resource::Topic(&topic.name)));
         let items = distinct_if_few(topics.iter().map(|topic| topic.topic_id).collect());
         let items = items.into_iter().map(|id| Item::Id(TopicId(id))).collect();
-        return response::answer(cx, Some(items), options).map(Step::from);
+        return response::answer(cx, Some(items), options);
     }
     let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
     cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
@@ -93,7 +93,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             return Ok(Step::Close("other brokers have newer metadata"));
         }
         let items = names.into_iter().map(|name| Item::Error { name, error: ErrorCode::LeaderNotAvailable });
-        return response::answer(cx, Some(items.collect()), options).map(Step::from);
+        return response::answer(cx, Some(items.collect()), options);
     }
     let may_create = cx.image().defaults().auto_create_topics
         && request.allow_auto_topic_creation
@@ -102,7 +102,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if may_create {
         return PendingCreation::begin(cx, names, options);
     }
-    response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options).map(Step::from)
+    response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options)
 }
 
 /// Deduplicates `values` if the list is short. [`response::answer`] deduplicates long lists on a worker thread.

@@ -1,5 +1,7 @@
 //! A request that waits for one command of the metadata core.
 
+use std::task::Poll;
+
 use millrace_metadata::{Command, CommandResult, DeleteTopics, ItemError};
 use millrace_pools::Owner;
 use millrace_types::{ErrorCode, Instant};
@@ -7,7 +9,7 @@ use millrace_types::{ErrorCode, Instant};
 use super::mutation_quota::Charges;
 use super::queue_guard::{self, Withheld};
 use super::referral::{self, Refusal};
-use super::{Context, Resume, Step, Waiting};
+use super::{Context, Event, Progress, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::{Frame, WireError};
@@ -125,38 +127,36 @@ struct PendingCommand {
 }
 
 impl PendingCommand {
-    fn finish(&mut self, cx: &mut Context<'_>, mut result: CommandResult) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>, mut result: CommandResult) -> Progress {
         cx.shared.logs.count_refusals(&result);
         if let Some(charges) = self.charges.take() {
             charges.settle(cx, &mut result);
         }
+        // A request whose last step has closed the connection is still abandoned.
         match self.finish.take() {
-            Some(finish) => finish(cx, result).map(Resume::from),
-            None => Ok(Resume::Wait),
+            Some(finish) => finish(cx, result).map(Poll::Ready),
+            None => Ok(Poll::Pending),
         }
     }
 }
 
 impl Waiting for PendingCommand {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
-        if token != self.token {
-            return Ok(Resume::Wait);
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } if token == self.token => self.finish(cx, result(answer)),
+            Event::Expired => self.finish(cx, failed(ErrorCode::RequestTimedOut)),
+            _ => Ok(Poll::Pending),
         }
-        self.finish(cx, result(answer))
     }
 
     fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.finish(cx, failed(ErrorCode::RequestTimedOut))
-    }
-
     /// The command takes effect without its client, so closing the connection must not keep it out of the audit log.
     fn abandon(&mut self, cx: &mut Context<'_>) {
         if self.is_audited {
-            let _nobody_reads_it = self.expire(cx);
+            let _nobody_reads_it = self.finish(cx, failed(ErrorCode::RequestTimedOut));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! One file per API key. Each handler decodes a request, calls other cores, and builds the response.
 //!
 //! A handler receives a [`Context`] and the request's body, and returns a [`Step`]: the response, no response, or a
-//! [`Waiting`] that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a
+//! [`Waiting`] that is resumed with each [`Event`]. Handlers keep no state between requests; the state of a
 //! connection is in its [`ConnectionState`](crate::connection_state::ConnectionState).
 
 mod access;
@@ -98,5 +98,5 @@ pub use elections::asks_for_leaders;
 pub(crate) use injected::{handle_injected, topics_of};
 pub(crate) use outbox::Outbox;
 pub(crate) use share::close_share_sessions;
-pub use step::{Resume, Step, Waiting};
+pub use step::{Event, Overlap, Progress, Step, Waiting};
 pub use table::{APIS, Api, api};

@@ -4,6 +4,7 @@
 //! transaction. Otherwise the offsets could land behind the transaction's marker, where nothing would ever end them.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,9 +23,9 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
 
 use super::access::Resource;
-use super::{Api, Context, Resume, Step, Waiting, groups, lookup, transaction_call};
+use super::{Api, Context, Event, Progress, Step, Waiting, groups, lookup, transaction_call};
 use crate::call::{Answer, Call};
-use crate::wire::{self, Frame, WireError};
+use crate::wire::{self, WireError};
 
 /// The API `TxnOffsetCommit`.
 pub(super) const API: Api = Api { key: ApiKey::TxnOffsetCommit, min: 0, advertised_min: 0, max: 5, handle };
@@ -75,7 +76,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     match begun {
         Ok(()) => Ok(Step::Wait(Box::new(committing))),
-        Err(error) => Ok(Step::Reply(committing.finish(cx.version, std::iter::repeat(error))?)),
+        Err(error) => committing.finish(cx.version, std::iter::repeat(error)),
     }
 }
 
@@ -155,11 +156,11 @@ impl PendingCommit {
     }
 
     /// Pauses before another attempt, or ends the request with `error`.
-    fn fail(&mut self, cx: &Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
+    fn fail(&mut self, cx: &Context<'_>, error: ErrorCode) -> Progress {
         if error == ErrorCode::ConcurrentTransactions && self.pause <= LAST_PAUSE {
             self.stage = Stage::Pausing(cx.now.instant.after(self.pause));
             self.pause *= 2;
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
         let error = match error {
             // Every client retries this code with the same coordinator.
@@ -167,17 +168,64 @@ impl PendingCommit {
             ErrorCode::TransactionAbortable if cx.version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
             error => error,
         };
-        Ok(Resume::Reply(self.finish(cx.version, std::iter::repeat(error))?))
+        self.finish(cx.version, std::iter::repeat(error)).map(Poll::Ready)
     }
 
     /// Encodes the response. `errors` has the results of the partitions that exist, in the order of the request.
-    fn finish(&mut self, version: i16, errors: impl Iterator<Item = ErrorCode>) -> Result<Frame, WireError> {
+    fn finish(&mut self, version: i16, errors: impl Iterator<Item = ErrorCode>) -> Result<Step, WireError> {
         let partitions = self.response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let errors = errors.chain(std::iter::repeat(ErrorCode::UnknownServerError));
         for (partition, error) in partitions.filter(|partition| partition.error_code == 0).zip(errors) {
             partition.error_code = error.code();
         }
-        wire::encode_body(&self.response, version)
+        wire::encode_body(&self.response, version).map(Step::Reply)
+    }
+
+    fn answered(&mut self, cx: &mut Context<'_>, answered: u64, answer: Answer) -> Progress {
+        match self.stage {
+            Stage::Verifying { token, partition, verified } if token == answered => match answer.routed() {
+                RoutedAnswer::Done => {
+                    let connection = (verified.flow == TransactionFlow::V1).then_some(cx.connection.serial);
+                    let request = CommitInTransaction {
+                        commit: self.commit.clone(),
+                        producer: self.producer,
+                        verified,
+                        connection,
+                    };
+                    let request =
+                        groups::with_client(cx, &self.commit.group, GroupRequest::CommitInTransaction(request));
+                    let token = cx.call(Call::Group(partition, request));
+                    self.stage = Stage::Writing { token };
+                    Ok(Poll::Pending)
+                }
+                RoutedAnswer::Failed(error) => self.fail(cx, unverified(error)),
+                RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => self.fail(cx, ErrorCode::CoordinatorNotAvailable),
+            },
+            Stage::Writing { token } if token == answered => match answer {
+                Answer::Group(GroupResponse::Commit(topics)) => {
+                    let errors = topics.into_iter().flat_map(|topic| topic.partitions).map(|(_, error)| error);
+                    self.finish(cx.version, errors).map(Poll::Ready)
+                }
+                Answer::Group(GroupResponse::Superseded) => Ok(Poll::Ready(Step::Close(transaction_call::SUPERSEDED))),
+                // The partition lacks the marker of the producer's previous transaction. Older clients would treat
+                // `INVALID_TXN_STATE` as fatal, so they are told to retry.
+                Answer::Group(GroupResponse::Failed(ErrorCode::TransactionAbortable))
+                    if cx.version < ABORTABLE_FROM =>
+                {
+                    self.fail(cx, ErrorCode::CoordinatorLoadInProgress)
+                }
+                Answer::Group(GroupResponse::Failed(error)) | Answer::Gone(error) => self.fail(cx, error),
+                _ => self.fail(cx, ErrorCode::UnknownServerError),
+            },
+            _ => Ok(Poll::Pending),
+        }
+    }
+
+    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
+        match self.verify(cx) {
+            Ok(()) => Ok(Poll::Pending),
+            Err(error) => self.fail(cx, error),
+        }
     }
 }
 
@@ -197,54 +245,15 @@ const fn unverified(error: ErrorCode) -> ErrorCode {
 }
 
 impl Waiting for PendingCommit {
-    fn resume(&mut self, cx: &mut Context<'_>, answered: u64, answer: Answer) -> Result<Resume, WireError> {
-        match self.stage {
-            Stage::Verifying { token, partition, verified } if token == answered => match answer.routed() {
-                RoutedAnswer::Done => {
-                    let connection = (verified.flow == TransactionFlow::V1).then_some(cx.connection.serial);
-                    let request = CommitInTransaction {
-                        commit: self.commit.clone(),
-                        producer: self.producer,
-                        verified,
-                        connection,
-                    };
-                    let request =
-                        groups::with_client(cx, &self.commit.group, GroupRequest::CommitInTransaction(request));
-                    let token = cx.call(Call::Group(partition, request));
-                    self.stage = Stage::Writing { token };
-                    Ok(Resume::Wait)
-                }
-                RoutedAnswer::Failed(error) => self.fail(cx, unverified(error)),
-                RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => self.fail(cx, ErrorCode::CoordinatorNotAvailable),
-            },
-            Stage::Writing { token } if token == answered => match answer {
-                Answer::Group(GroupResponse::Commit(topics)) => {
-                    let errors = topics.into_iter().flat_map(|topic| topic.partitions).map(|(_, error)| error);
-                    Ok(Resume::Reply(self.finish(cx.version, errors)?))
-                }
-                Answer::Group(GroupResponse::Superseded) => Ok(Resume::Close(transaction_call::SUPERSEDED)),
-                // The partition lacks the marker of the producer's previous transaction. Older clients would treat
-                // `INVALID_TXN_STATE` as fatal, so they are told to retry.
-                Answer::Group(GroupResponse::Failed(ErrorCode::TransactionAbortable))
-                    if cx.version < ABORTABLE_FROM =>
-                {
-                    self.fail(cx, ErrorCode::CoordinatorLoadInProgress)
-                }
-                Answer::Group(GroupResponse::Failed(error)) | Answer::Gone(error) => self.fail(cx, error),
-                _ => self.fail(cx, ErrorCode::UnknownServerError),
-            },
-            _ => Ok(Resume::Wait),
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => self.expired(cx),
+            _ => Ok(Poll::Pending),
         }
     }
 
     fn deadline(&self) -> Instant {
         if let Stage::Pausing(until) = self.stage { until } else { Instant::NEVER }
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        match self.verify(cx) {
-            Ok(()) => Ok(Resume::Wait),
-            Err(error) => self.fail(cx, error),
-        }
     }
 }

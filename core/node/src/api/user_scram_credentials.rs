@@ -59,7 +59,7 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let results = names.into_iter().map(|(name, is_twice)| result(name, infos(security, name, is_twice)));
         response.with_results(results.collect())
     };
-    cx.answer(ApiKey::DescribeUserScramCredentials, size, Source::Directory, || body, make).map(Step::from)
+    cx.answer(ApiKey::DescribeUserScramCredentials, size, Source::Directory, || body, make)
 }
 
 /// Returns the mechanisms and iterations of a user's credentials. Salts and keys are never described.

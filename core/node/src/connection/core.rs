@@ -14,6 +14,7 @@ mod quotas;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
@@ -24,7 +25,7 @@ use self::faults::Injector;
 use super::gate::{Gate, GateContext};
 use super::request::{Request, State};
 use super::{ConnectionEffect, ConnectionEvent, ConnectionLoad};
-use crate::api::{self, Api, Context, Outbox, Resume, Step, Waiting};
+use crate::api::{self, Api, Context, Event, Outbox, Step};
 use crate::call::{Answer, Call};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::front_state::FrontState;
@@ -243,28 +244,19 @@ impl Connection {
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
         let step = if is_injected { api::handle_injected(request.api, &mut cx, body) } else { handle(&mut cx, body) };
         let step = step.map_err(|error| refused(&request.header, &error))?;
-        request.state = match step {
-            Step::Reply(body) => State::Done(Some(respond(request, body)?)),
-            Step::Silent => State::Done(None),
-            Step::Wait(waiting) => State::Waiting(waiting),
-            Step::Build(job) => {
-                self.outbox.build(job);
-                State::Building
-            }
-            Step::Close(why) => return Err(why),
-        };
+        take_step(request, step, &mut self.outbox)?;
         self.dispatch(self.front + at as u64, out);
         Ok(())
     }
 
-    /// Calls `go_on` on the waiting request with sequence number `number`, and applies the result. Does nothing if that
+    /// Passes `event` to the waiting request with sequence number `number`, and applies the result. Does nothing if that
     /// request is no longer waiting.
     fn resume(
         &mut self,
         now: Now,
         number: u64,
         out: &mut Vec<ConnectionEffect>,
-        go_on: impl FnOnce(&mut dyn Waiting, &mut Context<'_>) -> Result<Resume, WireError>,
+        event: Event,
     ) -> Result<(), CloseReason> {
         let Some(at) = number.checked_sub(self.front).and_then(|at| usize::try_from(at).ok()) else { return Ok(()) };
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
@@ -274,16 +266,8 @@ impl Connection {
         let confirmed = self.gate.confirm(request.api.key, calls.is_some(), turn);
         confirmed.inspect_err(|_| self.outbox.cancelled.extend(calls.unwrap_or_default()))?;
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
-        match go_on(waiting.as_mut(), &mut cx).map_err(|error| refused(&request.header, &error))? {
-            Resume::Wait => {}
-            Resume::Become(waiting) => request.state = State::Waiting(waiting),
-            Resume::Reply(body) => request.state = State::Done(Some(respond(request, body)?)),
-            Resume::Build(job) => {
-                self.outbox.build(job);
-                request.state = State::Building;
-            }
-            Resume::Silent => request.state = State::Done(None),
-            Resume::Close(why) => return Err(why),
+        if let Poll::Ready(step) = waiting.resume(&mut cx, event).map_err(|error| refused(&request.header, &error))? {
+            take_step(request, step, &mut self.outbox)?;
         }
         self.dispatch(number, out);
         Ok(())
@@ -338,10 +322,10 @@ impl Connection {
             // Deliver the fired watch to the waiting fetch, if any. Only fetches use watches, and at most one fetch
             // waits, because later requests do not begin until it is done.
             let Some(at) = self.requests.iter().position(Request::is_waiting_fetch) else { return Ok(()) };
-            return self.resume(now, self.front + at as u64, out, |waiting, cx| waiting.advanced(cx, partition));
+            return self.resume(now, self.front + at as u64, out, Event::Advanced(partition));
         }
         match self.tokens.remove(&token) {
-            Some(number) => self.resume(now, number, out, |waiting, cx| waiting.resume(cx, token, answer)),
+            Some(number) => self.resume(now, number, out, Event::Answer { token, answer }),
             None => Ok(()),
         }
     }
@@ -359,7 +343,7 @@ impl Connection {
     fn downloaded(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         self.outbox.downloads.retry = None;
         let mut numbers = self.front..self.begun();
-        numbers.try_for_each(|number| self.resume(now, number, out, |waiting, cx| waiting.downloaded(cx)))
+        numbers.try_for_each(|number| self.resume(now, number, out, Event::Downloaded))
     }
 
     fn expired(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
@@ -370,7 +354,7 @@ impl Connection {
         }
         for at in 0..self.requests.len() {
             if self.requests.get(at).is_some_and(|request| request.deadline() <= now.instant) {
-                self.resume(now, self.front + at as u64, out, |waiting, cx| waiting.expire(cx))?;
+                self.resume(now, self.front + at as u64, out, Event::Expired)?;
             }
         }
         Ok(())
@@ -425,14 +409,14 @@ impl Core for Connection {
             ConnectionEvent::Frame(frame) => self.arrived(frame),
             ConnectionEvent::Answer { token, answer } => self.answered(now, token, answer, out),
             ConnectionEvent::Warmed { token } => match self.tokens.remove(&token) {
-                Some(number) => self.resume(now, number, out, |waiting, cx| waiting.warmed(cx, token)),
+                Some(number) => self.resume(now, number, out, Event::Warmed(token)),
                 None => Ok(()),
             },
             ConnectionEvent::Checked { token, checked } => match self.tokens.remove(&token) {
-                Some(number) => self.resume(now, number, out, |waiting, cx| waiting.checked(cx, checked)),
+                Some(number) => self.resume(now, number, out, Event::Checked(checked)),
                 None => Ok(()),
             },
-            ConnectionEvent::Continue(number) => self.resume(now, number, out, |waiting, cx| waiting.continued(cx)),
+            ConnectionEvent::Continue(number) => self.resume(now, number, out, Event::Continued),
             ConnectionEvent::Downloaded => self.downloaded(now, out),
             ConnectionEvent::Built { token, body } => self.built(token, body),
             ConnectionEvent::Verified(decision) => {
@@ -443,7 +427,7 @@ impl Core for Connection {
             ConnectionEvent::Timer => self.expired(now, out),
             ConnectionEvent::EndFetch => {
                 let at = self.requests.iter().position(Request::is_waiting_fetch);
-                at.map_or(Ok(()), |at| self.resume(now, self.front + at as u64, out, |fetch, cx| fetch.expire(cx)))
+                at.map_or(Ok(()), |at| self.resume(now, self.front + at as u64, out, Event::Expired))
             }
             ConnectionEvent::Closed => return self.shut(now, out),
         };
@@ -483,6 +467,20 @@ fn context<'a>(
         out,
         checks: api::Checks::default(),
     }
+}
+
+fn take_step(request: &mut Request, step: Step, outbox: &mut Outbox) -> Result<(), CloseReason> {
+    request.state = match step {
+        Step::Reply(body) => State::Done(Some(respond(request, body)?)),
+        Step::Silent => State::Done(None),
+        Step::Wait(waiting) => State::Waiting(waiting),
+        Step::Build(job) => {
+            outbox.build(job);
+            State::Building
+        }
+        Step::Close(why) => return Err(why),
+    };
+    Ok(())
 }
 
 fn respond(request: &Request, body: Frame) -> Result<Frame, CloseReason> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use millrace_types::Instant;
 
-use crate::api::{Api, Waiting};
+use crate::api::{Api, Overlap, Waiting};
 use crate::wire::{Frame, RequestHeader};
 
 /// A request of a connection.
@@ -51,7 +51,11 @@ impl Request {
     pub(super) fn lets_follow(&self, next: &Self) -> bool {
         match &self.state {
             State::Held(_) | State::Building => false,
-            State::Waiting(waiting) => waiting.lets_others_begin() || (next.is_produce() && self.lets_produce_follow()),
+            State::Waiting(waiting) => match waiting.overlap() {
+                Overlap::None => false,
+                Overlap::Produces => next.is_produce(),
+                Overlap::All => true,
+            },
             State::Done(_) => true,
         }
     }
@@ -64,7 +68,7 @@ impl Request {
     /// Whether this is a Produce request that a later Produce may overlap with. That is allowed once this request has
     /// sent all its records to their replicas.
     pub(super) fn lets_produce_follow(&self) -> bool {
-        self.is_produce() && !matches!(&self.state, State::Waiting(waiting) if waiting.holds_records())
+        self.is_produce() && !matches!(&self.state, State::Waiting(waiting) if waiting.overlap() == Overlap::None)
     }
 
     pub(super) fn deadline(&self) -> Instant {

@@ -1,6 +1,7 @@
 //! A test harness for the admin APIs. It runs one handler at a time and answers its metadata commands at once.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::BytesMut;
 use kafka_protocol::messages::TopicName;
@@ -9,7 +10,7 @@ use millrace_metadata::{Broker, BrokerRole, Command, Endpoint, Entry, Image, Top
 use millrace_replica::ConnectionId;
 use millrace_types::{BrokerId, ErrorCode};
 
-use crate::api::{Checks, Context, Outbox, Resume, Step, Waiting, api};
+use crate::api::{Checks, Context, Event, Outbox, Step, Waiting, api};
 use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
 use crate::connection_state::{ConnectionState, Origin};
@@ -123,19 +124,20 @@ impl Admin {
             self.commands += 1;
             let Some(answer) = self.carry_out(command) else { continue };
             cx.checks = Checks::default();
-            let stray = waiting.resume(cx, token + 1_000, Answer::Gone(ErrorCode::UnknownServerError));
-            assert!(matches!(stray, Ok(Resume::Wait)), "the answer to another call is ignored");
-            match waiting.resume(cx, token, answer).expect("the response is written") {
-                Resume::Reply(frame) => return frame,
-                Resume::Build(job) => return job.run().expect("the response is written"),
-                Resume::Wait | Resume::Silent | Resume::Become(_) | Resume::Close(_) => {}
+            let gone = Answer::Gone(ErrorCode::UnknownServerError);
+            let stray = waiting.resume(cx, Event::Answer { token: token + 1_000, answer: gone });
+            assert!(matches!(stray, Ok(Poll::Pending)), "the answer to another call is ignored");
+            match waiting.resume(cx, Event::Answer { token, answer }).expect("the response is written") {
+                Poll::Ready(Step::Reply(frame)) => return frame,
+                Poll::Ready(Step::Build(job)) => return job.run().expect("the response is written"),
+                Poll::Pending | Poll::Ready(Step::Silent | Step::Wait(_) | Step::Close(_)) => {}
             }
         }
         assert!(waiting.deadline() > cx.now.instant && waiting.deadline() < millrace_types::Instant::NEVER);
-        match waiting.expire(cx).expect("the response is written") {
-            Resume::Reply(frame) => frame,
-            Resume::Build(job) => job.run().expect("the response is written"),
-            Resume::Wait | Resume::Silent | Resume::Become(_) | Resume::Close(_) => {
+        match waiting.resume(cx, Event::Expired).expect("the response is written") {
+            Poll::Ready(Step::Reply(frame)) => frame,
+            Poll::Ready(Step::Build(job)) => job.run().expect("the response is written"),
+            Poll::Pending | Poll::Ready(Step::Silent | Step::Wait(_) | Step::Close(_)) => {
                 panic!("a request that expires is answered")
             }
         }

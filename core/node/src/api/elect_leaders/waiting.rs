@@ -1,14 +1,16 @@
 //! Waits for the elections that a request has started.
 
+use std::task::Poll;
+
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant};
 
 use super::Outcome;
-use crate::api::{Context, Resume, Step, Waiting};
+use crate::api::{Context, Event, Progress, Step, Waiting};
 use crate::call::Answer;
-use crate::wire::{self, WireError};
+use crate::wire::WireError;
 
 /// An ElectLeaders response under construction. Each partition's entry holds a timeout error until its election ends.
 pub(super) struct PendingElections {
@@ -45,14 +47,8 @@ impl PendingElections {
         if self.left > 0 { Ok(Step::Wait(Box::new(self))) } else { cx.reply(&self.response) }
     }
 
-    fn reply(&self, cx: &Context<'_>) -> Result<Resume, WireError> {
-        Ok(Resume::Reply(wire::encode_body(&self.response, cx.version)?))
-    }
-}
-
-impl Waiting for PendingElections {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
-        let Ok(slot) = self.slots.binary_search_by_key(&token, |slot| slot.0) else { return Ok(Resume::Wait) };
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
+        let Ok(slot) = self.slots.binary_search_by_key(&token, |slot| slot.0) else { return Ok(Poll::Pending) };
         let error = match answer {
             Answer::Elected(error) | Answer::Gone(error) => error,
             Answer::Partition(_)
@@ -66,17 +62,23 @@ impl Waiting for PendingElections {
         });
         if let Some(row) = row {
             row.error_code = error.code();
-            row.error_message = Some(StrBytes::from_static_str(error.message())).filter(|_| error != ErrorCode::None);
+            row.error_message = (error != ErrorCode::None).then(|| StrBytes::from_static_str(error.message()));
         }
         self.left = self.left.saturating_sub(1);
-        if self.left == 0 { self.reply(cx) } else { Ok(Resume::Wait) }
+        if self.left == 0 { cx.reply(&self.response).map(Poll::Ready) } else { Ok(Poll::Pending) }
+    }
+}
+
+impl Waiting for PendingElections {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => cx.reply(&self.response).map(Poll::Ready),
+            _ => Ok(Poll::Pending),
+        }
     }
 
     fn deadline(&self) -> Instant {
         self.deadline
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.reply(cx)
     }
 }

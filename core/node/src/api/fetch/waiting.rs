@@ -18,6 +18,7 @@
 //! has. An unreadable page gives KAFKA_STORAGE_ERROR.
 
 use std::collections::{BTreeMap, HashMap};
+use std::task::Poll;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
@@ -27,11 +28,10 @@ use super::read::{self, Budget, Consumer, Outcome};
 use super::{FOLLOWERS_FROM, OpenedFetch, READ_COMMITTED, Target, respond};
 use crate::api::elections::Wait;
 use crate::api::step::STEP_BYTES;
-use crate::api::{Context, Resume, Waiting};
+use crate::api::{Context, Event, Progress, Step, Waiting};
 use crate::call::Answer;
 use crate::deadline;
 use crate::fetch_session::{NO_SESSION, SentOffsets};
-use crate::wire::WireError;
 
 /// How many times a fetch tries to load its records into the page cache before it responds without them. One try may
 /// not be enough, because the pages can be evicted before the fetch reads them.
@@ -98,7 +98,7 @@ impl PendingFetch {
     /// Reads the targets that have no outcome yet, and leaves the rest to another step after `step_bytes`.
     ///
     /// A fetch misses notifications while it pauses. So it must have enough, or watch all its partitions afterwards.
-    pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Result<Resume, WireError> {
+    pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Progress {
         let image = cx.image();
         let pause_at = self.bytes.saturating_add(step_bytes);
         for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
@@ -106,7 +106,7 @@ impl PendingFetch {
             if self.bytes >= pause_at && (self.bytes >= self.min_bytes || is_behind) {
                 self.deadline = Instant::NEVER;
                 cx.out.continues = true;
-                return Ok(Resume::Wait);
+                return Ok(Poll::Pending);
             }
             let outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
             self.bytes += outcome.records.len();
@@ -117,7 +117,7 @@ impl PendingFetch {
             let is_long = step_bytes < usize::MAX && (at + 1) % STEP_PARTITIONS == 0 && self.is_reading();
             if is_long && self.opened.full && !self.outcomes.iter().any(|outcome| outcome.awaits_store) {
                 cx.out.continues = true;
-                return Ok(Resume::Wait);
+                return Ok(Poll::Pending);
             }
         }
         if self.bytes == 0 && self.outcomes.iter().any(|outcome| outcome.awaits_store) {
@@ -132,14 +132,14 @@ impl PendingFetch {
             return self.finish_or_await_leaders(cx);
         }
         self.watch(cx);
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
 
     /// Finishes the fetch, or first waits for an election so that the response can name the new leader.
     ///
     /// The fetch waits if it has no records, and a partition that failed with `NOT_LEADER_OR_FOLLOWER` is electing a
     /// leader.
-    fn finish_or_await_leaders(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn finish_or_await_leaders(&mut self, cx: &mut Context<'_>) -> Progress {
         let led_elsewhere = |outcome: &Outcome| outcome.error == ErrorCode::NotLeaderOrFollower;
         let has_records = self.bytes > 0 || self.outcomes.iter().any(|outcome| outcome.cold.is_some());
         if !has_records && self.election.is_none() {
@@ -148,7 +148,7 @@ impl PendingFetch {
             self.election = Wait::for_leaders(cx, partitions);
             if self.election.is_some() {
                 self.watch(cx);
-                return Ok(Resume::Wait);
+                return Ok(Poll::Pending);
             }
         }
         self.election = None;
@@ -156,9 +156,9 @@ impl PendingFetch {
     }
 
     /// Resumes the fetch after an awaited election ends or times out.
-    fn elected(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn elected(&mut self, cx: &mut Context<'_>) -> Progress {
         if self.election.as_mut().is_some_and(|wait| wait.goes_on(cx)) {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
         self.election = None;
         let outcomes = self.outcomes.iter().enumerate();
@@ -170,7 +170,7 @@ impl PendingFetch {
             return self.finish(cx);
         }
         self.watch(cx);
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
 
     /// Whether to respond now: the fetch has `min_bytes`, or some partition has a final result (an error or a redirect)
@@ -244,7 +244,7 @@ impl PendingFetch {
     }
 
     /// Loads any uncached ranges into the page cache, then responds.
-    fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>) -> Progress {
         self.deadline = Instant::NEVER;
         self.budget.cold = 0;
         self.warm_rounds += 1;
@@ -253,18 +253,20 @@ impl PendingFetch {
                 self.outcomes.iter_mut().enumerate().filter_map(|(at, outcome)| Some((at, outcome.cold.take()?)));
             self.warming.extend(cold.map(|(at, job)| (cx.warm(job), at)));
         }
-        if self.warming.is_empty() { self.respond(cx) } else { Ok(Resume::Wait) }
+        if self.warming.is_empty() { self.respond(cx) } else { Ok(Poll::Pending) }
     }
 
-    fn respond(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn respond(&mut self, cx: &mut Context<'_>) -> Progress {
         let Some(in_session) = &self.opened.session else {
             let answers = self.opened.targets.iter().zip(&self.outcomes);
             let answers = answers.map(|(target, outcome)| (&target.key, outcome));
-            return respond::response(cx, NO_SESSION, answers, self.consumer.committed_only).map(Resume::Reply);
+            return respond::response(cx, NO_SESSION, answers, self.consumer.committed_only)
+                .map(Step::Reply)
+                .map(Poll::Ready);
         };
         let mut session = in_session.session.lock();
         if session.epoch() != in_session.next_epoch {
-            return respond::refusal(cx, ErrorCode::InvalidFetchSessionEpoch).map(Resume::Reply);
+            return respond::refusal(cx, ErrorCode::InvalidFetchSessionEpoch).map(Step::Reply).map(Poll::Ready);
         }
         let owned = session.owner() == cx.connection.id;
         let mut changed = Vec::with_capacity(self.opened.targets.len());
@@ -288,23 +290,21 @@ impl PendingFetch {
         }
         let id = session.id();
         drop(session);
-        respond::response(cx, id, changed.into_iter(), self.consumer.committed_only).map(Resume::Reply)
+        respond::response(cx, id, changed.into_iter(), self.consumer.committed_only).map(Step::Reply).map(Poll::Ready)
     }
-}
 
-impl Waiting for PendingFetch {
     /// Handles the end of an awaited election, and ignores any other answer. Answers to watches go to `advanced`
     /// instead, and a fetch makes no other calls.
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Result<Resume, WireError> {
-        if self.election.as_ref().is_some_and(|wait| wait.is_for(token)) { self.elected(cx) } else { Ok(Resume::Wait) }
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Progress {
+        if self.election.as_ref().is_some_and(|wait| wait.is_for(token)) { self.elected(cx) } else { Ok(Poll::Pending) }
     }
 
-    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<Resume, WireError> {
+    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Progress {
         if self.is_reading() || !self.warming.is_empty() {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
         let Some(at) = self.position(partition) else {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         };
         self.read_again(cx, at);
         let is_awaited = self.election.is_some() && self.bytes == 0;
@@ -314,53 +314,37 @@ impl Waiting for PendingFetch {
         if let Some(outcome) = self.outcomes.get(at) {
             cx.watch(partition, outcome.seen, outcome.seen_start());
         }
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
 
-    fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        if self.is_reading() { self.read_on(cx, STEP_BYTES) } else { Ok(Resume::Wait) }
+    fn continued(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.is_reading() { self.read_on(cx, STEP_BYTES) } else { Ok(Poll::Pending) }
     }
 
-    fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
+    fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Progress {
         let Some(at) = self.warming.remove(&token) else {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         };
         self.read_again(cx, at);
-        if self.warming.is_empty() { self.finish(cx) } else { Ok(Resume::Wait) }
+        if self.warming.is_empty() { self.finish(cx) } else { Ok(Poll::Pending) }
     }
 
-    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Progress {
         let outcomes = self.outcomes.iter().enumerate();
         let again: Vec<usize> = outcomes.filter(|(_, outcome)| outcome.awaits_store).map(|(at, _)| at).collect();
         if again.is_empty() || self.is_reading() || !self.warming.is_empty() {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
         for at in again {
             self.read_again(cx, at);
         }
         let is_awaited = self.election.is_some() && self.bytes == 0;
-        if self.is_enough() && !is_awaited { self.finish_or_await_leaders(cx) } else { Ok(Resume::Wait) }
-    }
-
-    fn hurry(&mut self, now: Instant) {
-        self.election.iter_mut().for_each(|wait| wait.hurry(now));
-    }
-
-    fn deadline(&self) -> Instant {
-        // A short wait must not end the steps. The last one compares the time itself.
-        if self.is_reading() {
-            return Instant::NEVER;
-        }
-        self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
-    }
-
-    fn memory(&self) -> usize {
-        self.outcomes.capacity() * size_of::<(Outcome, Target, TopicPartition, usize)>()
+        if self.is_enough() && !is_awaited { self.finish_or_await_leaders(cx) } else { Ok(Poll::Pending) }
     }
 
     /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
     /// because `finish` clears the deadline before it starts such a read.
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
         if self.is_reading() {
             return self.read_on(cx, usize::MAX);
         }
@@ -380,5 +364,35 @@ impl Waiting for PendingFetch {
             self.read_again(cx, at);
         }
         self.finish(cx)
+    }
+}
+
+impl Waiting for PendingFetch {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => self.expired(cx),
+            Event::Advanced(partition) => self.advanced(cx, partition),
+            Event::Warmed(token) => self.warmed(cx, token),
+            Event::Downloaded => self.downloaded(cx),
+            Event::Continued => self.continued(cx),
+            Event::Checked(_) => Ok(Poll::Pending),
+        }
+    }
+
+    fn hurry(&mut self, now: Instant) {
+        self.election.iter_mut().for_each(|wait| wait.hurry(now));
+    }
+
+    fn deadline(&self) -> Instant {
+        // A short wait must not end the steps. The last one compares the time itself.
+        if self.is_reading() {
+            return Instant::NEVER;
+        }
+        self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
+    }
+
+    fn memory(&self) -> usize {
+        self.outcomes.capacity() * size_of::<(Outcome, Target, TopicPartition, usize)>()
     }
 }

@@ -11,6 +11,7 @@ mod share;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -27,7 +28,7 @@ use millrace_metadata::{Command, CommandResult};
 use millrace_replica::ConnectionId;
 
 use super::*;
-use crate::api::{Outbox, Resume, Waiting, api};
+use crate::api::{Event, Outbox, Waiting, api};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::group::catalog::ImageCatalog;
 use crate::testing::{LISTENER, World};
@@ -107,10 +108,10 @@ impl GroupApis {
         while let Some((token, call)) = calls.pop_front() {
             let answer = self.answer(token, call);
             let cx = &mut Self::context(&self.world, &mut self.connection, &mut self.out, version);
-            match waiting.resume(cx, token, answer).expect("the response is encoded") {
-                Resume::Wait => calls.extend(self.out.calls.drain(..)),
-                Resume::Reply(frame) => return frame.to_bytes(),
-                Resume::Build(_) | Resume::Silent | Resume::Become(_) | Resume::Close(_) => panic!("a response is due"),
+            match waiting.resume(cx, Event::Answer { token, answer }).expect("the response is encoded") {
+                Poll::Pending => calls.extend(self.out.calls.drain(..)),
+                Poll::Ready(Step::Reply(frame)) => return frame.to_bytes(),
+                Poll::Ready(_) => panic!("a response is due"),
             }
         }
         panic!("the request still waits")

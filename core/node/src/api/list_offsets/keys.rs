@@ -1,5 +1,7 @@
 //! Reads by key, which a tagged field of `ListOffsets` carries to the leader of one partition.
 
+use std::task::Poll;
+
 use bytes::Bytes;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -11,10 +13,10 @@ use millrace_types::acl::Operation;
 
 use super::{CODEC_MAX, DEFAULT_TIMEOUT_MS};
 use crate::api::access::Resource;
-use crate::api::{Context, Resume, Step, Waiting, lookup};
+use crate::api::{Context, Event, Overlap, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
-use crate::wire::{self, Frame, WireError};
+use crate::wire::{self, WireError};
 
 /// A read that waits for its replica. The response names the request's first partition.
 struct PendingRead(ListOffsetsResponse);
@@ -28,7 +30,7 @@ pub(super) fn read(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[
     let mut reading = PendingRead(ListOffsetsResponse::default().with_topics(topics.collect()));
     match ask(cx, request, query) {
         Ok(()) => Ok(Step::Wait(Box::new(reading))),
-        Err(answer) => reading.reply(cx, answer).map(Step::Reply),
+        Err(answer) => reading.reply(cx, answer),
     }
 }
 
@@ -56,7 +58,7 @@ impl PendingRead {
         Some(format!("{}. {CORRUPTION_ADVICE}", name_corruption(&topic.name, partition, &offsets)))
     }
 
-    fn reply(&mut self, cx: &mut Context<'_>, answer: PartitionAnswer) -> Result<Frame, WireError> {
+    fn reply(&mut self, cx: &mut Context<'_>, answer: PartitionAnswer) -> Result<Step, WireError> {
         let (error, field) = match answer {
             PartitionAnswer::Page(page) => (ErrorCode::None, page),
             PartitionAnswer::Declined(refusal) => (refusal.error_code(), refusal.to_string().into()),
@@ -68,12 +70,13 @@ impl PendingRead {
         cx.connection.throttle.count_read(&cx.shared.quotas, cx.now.instant, field.len());
         self.0.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|one| one.error_code = error.code());
         self.0.unknown_tagged_fields.insert(TAG, field);
-        wire::encode_body(&self.0, cx.version.min(CODEC_MAX))
+        wire::encode_body(&self.0, cx.version.min(CODEC_MAX)).map(Step::Reply)
     }
 }
 
 impl Waiting for PendingRead {
-    fn resume(&mut self, cx: &mut Context<'_>, _: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        let Event::Answer { answer, .. } = event else { return Ok(Poll::Pending) };
         let answer = match answer {
             Answer::Partition(answer) => answer,
             Answer::Gone(error) => PartitionAnswer::Failed(error),
@@ -81,11 +84,11 @@ impl Waiting for PendingRead {
         };
         let refusal =
             self.0.topics.first().and_then(|topic| cx.confirm(Operation::Read, Resource::Topic(&topic.name)).err());
-        self.reply(cx, refusal.map_or(answer, PartitionAnswer::Failed)).map(Resume::Reply)
+        self.reply(cx, refusal.map_or(answer, PartitionAnswer::Failed)).map(Poll::Ready)
     }
 
     /// The replica gets the calls of a connection in their order, so a later write cannot change this read.
-    fn lets_others_begin(&self) -> bool {
-        true
+    fn overlap(&self) -> Overlap {
+        Overlap::All
     }
 }

@@ -1,6 +1,7 @@
 //! Creates the missing topics of a Metadata request (`auto.create.topics.enable`, KIP-487).
 
 use std::collections::BTreeMap;
+use std::task::Poll;
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{
@@ -12,9 +13,8 @@ use millrace_types::{ErrorCode, Instant};
 
 use super::response::{self, Item, Options};
 use crate::api::access::Resource;
-use crate::api::answer::Answered;
 use crate::api::groups::distinct;
-use crate::api::{Context, Resume, Step, Waiting, metadata_call, mutation_quota};
+use crate::api::{Context, Event, Progress, Step, Waiting, metadata_call, mutation_quota};
 use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::WireError;
@@ -76,7 +76,7 @@ impl PendingCreation {
             calls.insert(cx.call(Call::Metadata(command)), None);
         }
         let mut creating = Self { names, options, calls, refused, deadline: deadline::after_ms(cx.now, WAIT_MS) };
-        if creating.calls.is_empty() { creating.answer(cx).map(Step::from) } else { Ok(Step::Wait(Box::new(creating))) }
+        if creating.calls.is_empty() { creating.respond(cx) } else { Ok(Step::Wait(Box::new(creating))) }
     }
 
     fn refuse(&mut self, name: String, code: ErrorCode) {
@@ -90,7 +90,7 @@ impl PendingCreation {
         self.refused.entry(name).or_insert(shown);
     }
 
-    fn answer(&mut self, cx: &Context<'_>) -> Result<Answered, WireError> {
+    fn respond(&mut self, cx: &Context<'_>) -> Result<Step, WireError> {
         let refused = std::mem::take(&mut self.refused);
         let item = |name: StrBytes| match refused.get(name.as_str()) {
             Some(error) => Item::Error { name, error: *error },
@@ -99,12 +99,10 @@ impl PendingCreation {
         let items = std::mem::take(&mut self.names).into_iter().map(item).collect();
         response::answer(cx, Some(items), self.options)
     }
-}
 
-impl Waiting for PendingCreation {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
         let Some(internal) = self.calls.remove(&token) else {
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         };
         let result = metadata_call::result(answer);
         cx.shared.logs.count_refusals(&result);
@@ -128,20 +126,30 @@ impl Waiting for PendingCreation {
                 }
             }
         }
-        if self.calls.is_empty() { self.answer(cx).map(Resume::from) } else { Ok(Resume::Wait) }
+        if self.calls.is_empty() { self.respond(cx).map(Poll::Ready) } else { Ok(Poll::Pending) }
     }
 
-    fn deadline(&self) -> Instant {
-        self.deadline
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
         let image = cx.image();
         let missing: Vec<String> =
             self.names.iter().filter(|name| image.topic(name).is_none()).map(ToString::to_string).collect();
         for name in missing {
             self.refused.entry(name).or_insert(ErrorCode::LeaderNotAvailable);
         }
-        self.answer(cx).map(Resume::from)
+        self.respond(cx).map(Poll::Ready)
+    }
+}
+
+impl Waiting for PendingCreation {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => self.expired(cx),
+            _ => Ok(Poll::Pending),
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        self.deadline
     }
 }

@@ -22,9 +22,9 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use crate::api::access::Resource;
-use crate::api::answer::{Answered, LARGE_RESPONSE_ITEMS, Source};
+use crate::api::answer::{LARGE_RESPONSE_ITEMS, Source};
 use crate::api::referral;
-use crate::api::{Context, authorized, lookup};
+use crate::api::{Context, Step, authorized, lookup};
 use crate::wire::WireError;
 
 /// From this version on, `LISTENER_NOT_FOUND` is returned if the leader has no endpoint on the client's listener.
@@ -98,7 +98,7 @@ impl Item {
 }
 
 /// Answers with the topics in `items`, or with all topics if `items` is `None`.
-pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Options) -> Result<Answered, WireError> {
+pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Options) -> Result<Step, WireError> {
     let image = cx.image();
     let Some(mut items) = items else {
         let size = image.partition_count();

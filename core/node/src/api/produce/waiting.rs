@@ -1,6 +1,7 @@
 //! A produce request that waits for its partitions.
 
 use std::collections::VecDeque;
+use std::task::Poll;
 use std::time::Duration;
 
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -19,10 +20,10 @@ use crate::api::access::Resource;
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
 use crate::api::step::STEP_BYTES;
-use crate::api::{Context, Resume, Step, Waiting};
+use crate::api::{Context, Event, Overlap, Progress, Step, Waiting};
 use crate::call::Answer;
 use crate::policy::{self, Decided, Policy, Validation, ValidationStep};
-use crate::wire::{self, WireError};
+use crate::wire::WireError;
 
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
 /// cannot learn of the failure in any other way. Kafka does the same.
@@ -268,28 +269,21 @@ impl PendingProduce {
         if self.left > 0 {
             return Ok(Step::Wait(Box::new(self)));
         }
-        Ok(match self.finish(cx)? {
-            Resume::Reply(frame) => Step::Reply(frame),
-            Resume::Close(why) => Step::Close(why),
-            Resume::Build(job) => Step::Build(job),
-            Resume::Wait => Step::Wait(Box::new(self)),
-            Resume::Become(waiting) => Step::Wait(waiting),
-            Resume::Silent => Step::Silent,
-        })
+        Ok(Step::first(self.finish(cx)?, self))
     }
 
     /// Called once every partition has a result. Responds, unless acks is 0. If a partition that this broker does not
     /// lead is electing a leader, first waits for that election, so as to name the new leader.
-    fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>) -> Progress {
         if self.recheck != Instant::NEVER && self.withdraw_revoked(cx) {
-            return Ok(Resume::Close(REVOKED));
+            return Ok(Poll::Ready(Step::Close(REVOKED)));
         }
         if self.silent {
-            return Ok(if self.failed { Resume::Close(CLOSING) } else { Resume::Silent });
+            return Ok(Poll::Ready(if self.failed { Step::Close(CLOSING) } else { Step::Silent }));
         }
         let led_elsewhere = self.led_elsewhere.iter().map(|(partition, _)| *partition).collect();
         self.wait = Wait::for_leaders(cx, led_elsewhere);
-        if self.wait.is_some() { Ok(Resume::Wait) } else { self.reply(cx) }
+        if self.wait.is_some() { Ok(Poll::Pending) } else { self.reply(cx) }
     }
 
     /// Takes back the acknowledgements that a replica has given by itself before the process stood still for long. The
@@ -311,7 +305,7 @@ impl PendingProduce {
         }
     }
 
-    fn reply(&mut self, cx: &Context<'_>) -> Result<Resume, WireError> {
+    fn reply(&mut self, cx: &Context<'_>) -> Progress {
         self.withdraw_stale_answers(cx);
         let mut leaders = Leaders::default();
         for (partition, response_index) in std::mem::take(&mut self.led_elsewhere) {
@@ -320,13 +314,13 @@ impl PendingProduce {
             }
         }
         respond::add_endpoints(cx, &leaders, &mut self.response);
-        Ok(Resume::Reply(wire::encode_body(&self.response, cx.version)?))
+        cx.reply(&self.response).map(Poll::Ready)
     }
 
     /// Resumes the request after an awaited election ends or times out.
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Progress {
         let goes_on = self.wait.as_mut().is_some_and(|wait| wait.goes_on(cx));
-        if goes_on { Ok(Resume::Wait) } else { self.reply(cx) }
+        if goes_on { Ok(Poll::Pending) } else { self.reply(cx) }
     }
 
     /// Stores a partition's result at `response_index` in the response.
@@ -348,23 +342,15 @@ impl PendingProduce {
         self.left -= 1;
     }
 
-    fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        if self.left == 0 { self.finish(cx) } else { Ok(Resume::Wait) }
+    fn holds_records(&self) -> bool {
+        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.later.is_empty()
     }
-}
 
-fn invalid(cx: &Context<'_>, partition: TopicPartition, error: &BatchError) -> PartitionResult {
-    let image = cx.directory.image();
-    Policy::of_partition(&image, partition).map_or_else(|| error.into(), |policy| policy.explain(error)).into()
-}
+    fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.left == 0 { self.finish(cx) } else { Ok(Poll::Pending) }
+    }
 
-fn entry_of(response: &mut ProduceResponse, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
-    let (topic, partition) = response_index;
-    response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
-}
-
-impl Waiting for PendingProduce {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
         if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
             return self.go_on(cx);
         }
@@ -381,12 +367,12 @@ impl Waiting for PendingProduce {
             return self.finish_if_complete(cx);
         }
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
-        let Some(&Slot { append, response_index, .. }) = slot else { return Ok(Resume::Wait) };
+        let Some(&Slot { append, response_index, .. }) = slot else { return Ok(Poll::Pending) };
         self.conclude(cx, append, response_index, PartitionResult::of(answer));
         self.finish_if_complete(cx)
     }
 
-    fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn continued(&mut self, cx: &mut Context<'_>) -> Progress {
         self.step_bytes = 0;
         cx.out.scan_cost = 0;
         while self.step_bytes + cx.out.scan_cost < STEP_BYTES
@@ -399,12 +385,8 @@ impl Waiting for PendingProduce {
         self.finish_if_complete(cx)
     }
 
-    fn checked(
-        &mut self,
-        cx: &mut Context<'_>,
-        checked: Result<ValidBatches, BatchError>,
-    ) -> Result<Resume, WireError> {
-        let Some((append, response_index)) = self.checking.take() else { return Ok(Resume::Wait) };
+    fn checked(&mut self, cx: &mut Context<'_>, checked: Result<ValidBatches, BatchError>) -> Progress {
+        let Some((append, response_index)) = self.checking.take() else { return Ok(Poll::Pending) };
         self.check_next(cx);
         let image = cx.directory.image();
         if let Ok(batches) = &checked
@@ -424,6 +406,36 @@ impl Waiting for PendingProduce {
         self.finish_if_complete(cx)
     }
 
+    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.wait.is_some() {
+            return self.go_on(cx);
+        }
+        self.recheck = cx.now.instant.after(RECHECK);
+        Ok(if self.withdraw_revoked(cx) { Poll::Ready(Step::Close(REVOKED)) } else { Poll::Pending })
+    }
+}
+
+fn invalid(cx: &Context<'_>, partition: TopicPartition, error: &BatchError) -> PartitionResult {
+    let image = cx.directory.image();
+    Policy::of_partition(&image, partition).map_or_else(|| error.into(), |policy| policy.explain(error)).into()
+}
+
+fn entry_of(response: &mut ProduceResponse, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
+    let (topic, partition) = response_index;
+    response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
+}
+
+impl Waiting for PendingProduce {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => self.expired(cx),
+            Event::Checked(checked) => self.checked(cx, checked),
+            Event::Continued => self.continued(cx),
+            _ => Ok(Poll::Pending),
+        }
+    }
+
     fn memory(&self) -> usize {
         self.memory
     }
@@ -440,12 +452,12 @@ impl Waiting for PendingProduce {
             .then(|| held.map(|slot| (slot.token, slot.append.partition)).collect())
     }
 
-    fn holds_records(&self) -> bool {
-        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.later.is_empty()
-    }
-
-    fn lets_others_begin(&self) -> bool {
-        self.wait.is_some()
+    fn overlap(&self) -> Overlap {
+        match self.wait {
+            Some(_) => Overlap::All,
+            None if self.holds_records() => Overlap::None,
+            None => Overlap::Produces,
+        }
     }
 
     fn hurry(&mut self, now: Instant) {
@@ -454,13 +466,5 @@ impl Waiting for PendingProduce {
 
     fn deadline(&self) -> Instant {
         self.wait.as_ref().map_or(self.recheck, Wait::deadline)
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        if self.wait.is_some() {
-            return self.go_on(cx);
-        }
-        self.recheck = cx.now.instant.after(RECHECK);
-        Ok(if self.withdraw_revoked(cx) { Resume::Close(REVOKED) } else { Resume::Wait })
     }
 }

@@ -14,18 +14,19 @@
 //! number of the fetch response that is to carry its record. If the coordinator's answer is lost, the leader's next
 //! call shows that this response was not sent, and the coordinator takes its locks back.
 
+use std::task::Poll;
 use std::time::Duration;
 
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, ShareOrigin, SharePosition};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{ErrorCode, Instant};
 
 use super::offer::{MAX_DECOMPRESSED, Offers, ReadSettings, Wanted};
 use super::part::Part;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::access::Resource;
-use crate::api::{Context, Resume, Step, Waiting};
+use crate::api::{Context, Event, Progress, Step, Waiting};
 use crate::call::Answer;
 use crate::connection_state::{ShareSessionKey, SharedPartition};
 use crate::fetch_session::NO_SESSION;
@@ -71,7 +72,7 @@ pub(in crate::api) fn serve(
         cx.out.cancelled.extend(cancelled);
     }
     cx.connection.watches.take_fired();
-    let mut sharing = Box::new(PendingShareRequest {
+    let mut sharing = PendingShareRequest {
         reading: ReadSettings::of(&cx.image(), &key.0, cx.now),
         wanted: wanted.filter(|wanted| wanted.max_records > 0 && parts.iter().any(|part| part.fetches)),
         key,
@@ -85,11 +86,8 @@ pub(in crate::api) fn serve(
         wait: None,
         late_calls: 0,
         warm_rounds: 0,
-    });
-    Ok(match sharing.go_on(cx)? {
-        Resume::Reply(frame) => Step::Reply(frame),
-        _ => Step::Wait(sharing),
-    })
+    };
+    Ok(Step::first(sharing.go_on(cx)?, sharing))
 }
 
 /// A fetch for whose session the broker has no room. Clients repeat such a fetch without a pause, so it is refused only
@@ -101,16 +99,15 @@ struct NoRoom {
 }
 
 impl Waiting for NoRoom {
-    fn resume(&mut self, _: &mut Context<'_>, _: u64, _: Answer) -> Result<Resume, WireError> {
-        Ok(Resume::Wait)
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        match event {
+            Event::Expired => (self.respond)(cx, Err(self.refusal.clone())).map(Step::Reply).map(Poll::Ready),
+            _ => Ok(Poll::Pending),
+        }
     }
 
     fn deadline(&self) -> Instant {
         self.deadline
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        (self.respond)(cx, Err(self.refusal.clone())).map(Resume::Reply)
     }
 }
 
@@ -157,9 +154,9 @@ impl PendingShareRequest {
     }
 
     /// Reads the partitions, then calls the coordinator, waits or responds.
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Progress {
         if let Err(refusal) = cx.confirm(Operation::Read, Resource::Group(&self.key.0)) {
-            return (self.respond)(cx, Err(refusal.into())).map(Resume::Reply);
+            return (self.respond)(cx, Err(refusal.into())).map(Step::Reply).map(Poll::Ready);
         }
         let until = self.waits_until(cx.now.instant);
         let (mut exchanges, offers) = self.read(cx, until.is_some() || self.late_calls < MAX_LATE_CALLS);
@@ -168,7 +165,7 @@ impl PendingShareRequest {
                 self.stage = Stage::Warming(offers.cold.len());
                 self.warm_rounds += 1;
                 offers.cold.into_iter().for_each(|job| _ = cx.warm(job));
-                return Ok(Resume::Wait);
+                return Ok(Poll::Pending);
             }
             let is_too_little = self.wanted.is_some_and(|wanted| offers.bytes < wanted.min_bytes) && !offers.has_more;
             if is_too_little && until.is_some() {
@@ -181,13 +178,13 @@ impl PendingShareRequest {
         if !exchanges.is_empty() {
             self.call(cx, exchanges);
             self.late_calls += u32::from(until.is_none());
-            return Ok(Resume::Wait);
+            return Ok(Poll::Pending);
         }
         match until {
             Some(until) if !self.parts.iter().any(Part::has_result) => self.await_records(cx, until),
             _ => return self.finish(cx),
         }
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
 
     /// Sends the entries of the partitions with these indexes to the coordinator.
@@ -249,12 +246,7 @@ impl PendingShareRequest {
         }
     }
 
-    fn exchanged(
-        &mut self,
-        cx: &mut Context<'_>,
-        indexes: Vec<usize>,
-        answer: ShareAnswer,
-    ) -> Result<Resume, WireError> {
+    fn exchanged(&mut self, cx: &mut Context<'_>, indexes: Vec<usize>, answer: ShareAnswer) -> Progress {
         self.asks_all = false;
         let mut budget = MAX_DECOMPRESSED;
         for (at, result) in indexes.into_iter().zip(answer.0) {
@@ -276,7 +268,7 @@ impl PendingShareRequest {
     }
 
     /// Pauses after a failed call, or responds if no time is left for another one.
-    fn failed(&mut self, cx: &mut Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
+    fn failed(&mut self, cx: &mut Context<'_>, error: ErrorCode) -> Progress {
         // A coordinator that cannot renew locks refuses such a call as invalid.
         let now = cx.now.instant;
         let is_gone = matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::InvalidRequest);
@@ -294,10 +286,10 @@ impl PendingShareRequest {
         };
         self.stage = Stage::Paused(next);
         self.asks_all = true;
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
 
-    fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>) -> Progress {
         for part in self.parts.iter_mut().filter(|part| part.store_fails && part.error == ErrorCode::None) {
             part.error = ErrorCode::KafkaStorageError;
         }
@@ -321,21 +313,10 @@ impl PendingShareRequest {
             part.is_named || !part.acquired.is_empty() || (part.fetches && part.error != ErrorCode::None)
         });
         self.parts.sort_by_key(|part| part.partition);
-        (self.respond)(cx, Ok((&self.key.0, &self.parts))).map(Resume::Reply)
+        (self.respond)(cx, Ok((&self.key.0, &self.parts))).map(Step::Reply).map(Poll::Ready)
     }
-}
 
-/// Reads the answer to a call.
-fn read_answer(answer: Answer) -> Result<ShareAnswer, ErrorCode> {
-    match answer.routed() {
-        RoutedAnswer::Data(body) => ShareAnswer::decode(&body).map_err(|_| ErrorCode::UnknownServerError),
-        RoutedAnswer::Failed(error) => Err(error),
-        RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownServerError),
-    }
-}
-
-impl Waiting for PendingShareRequest {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
         match &mut self.stage {
             Stage::Calling(called, indexes) if *called == token => {
                 let indexes = std::mem::take(indexes);
@@ -349,31 +330,47 @@ impl Waiting for PendingShareRequest {
                 self.wait = None;
                 self.asks_all = self.waits_until(cx.now.instant).is_some();
                 match read_answer(answer) {
-                    _ if !is_idle => Ok(Resume::Wait),
+                    _ if !is_idle => Ok(Poll::Pending),
                     Ok(_) => self.go_on(cx),
                     Err(error) => self.failed(cx, error),
                 }
             }
-            _ => Ok(Resume::Wait),
+            _ => Ok(Poll::Pending),
         }
     }
 
-    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<Resume, WireError> {
-        let is_awaited = matches!(self.stage, Stage::Idle) && self.parts.iter().any(|part| part.own == partition);
-        if is_awaited { self.go_on(cx) } else { Ok(Resume::Wait) }
-    }
-
-    fn warmed(&mut self, cx: &mut Context<'_>, _token: u64) -> Result<Resume, WireError> {
+    fn warmed(&mut self, cx: &mut Context<'_>) -> Progress {
         match &mut self.stage {
             Stage::Warming(1) => return self.go_on(cx),
             Stage::Warming(jobs) => *jobs -= 1,
             _ => {}
         }
-        Ok(Resume::Wait)
+        Ok(Poll::Pending)
     }
+}
 
-    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        if matches!(self.stage, Stage::Idle) { self.go_on(cx) } else { Ok(Resume::Wait) }
+/// Reads the answer to a call.
+fn read_answer(answer: Answer) -> Result<ShareAnswer, ErrorCode> {
+    match answer.routed() {
+        RoutedAnswer::Data(body) => ShareAnswer::decode(&body).map_err(|_| ErrorCode::UnknownServerError),
+        RoutedAnswer::Failed(error) => Err(error),
+        RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownServerError),
+    }
+}
+
+impl Waiting for PendingShareRequest {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        let is_idle = matches!(self.stage, Stage::Idle);
+        match event {
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Advanced(partition) if is_idle && self.parts.iter().any(|part| part.own == partition) => {
+                self.go_on(cx)
+            }
+            Event::Downloaded if is_idle => self.go_on(cx),
+            Event::Warmed(_) => self.warmed(cx),
+            Event::Expired => self.go_on(cx),
+            _ => Ok(Poll::Pending),
+        }
     }
 
     /// An exchange has no deadline here. Its answer may bring records that are locked for the member, and the call has
@@ -384,9 +381,5 @@ impl Waiting for PendingShareRequest {
             Stage::Paused(until) => until,
             Stage::Warming(_) | Stage::Calling(..) => Instant::NEVER,
         }
-    }
-
-    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.go_on(cx)
     }
 }

@@ -40,31 +40,34 @@ fn commit_in_transaction(
     let body = body.freeze();
     let mut verifications = verifications.iter();
     let cx = &mut GroupApis::context(&apis.world, &mut apis.connection, &mut apis.out, version);
-    let mut step = Resume::from((api(TxnOffsetCommitRequest::KEY).unwrap().handle)(cx, body).unwrap());
-    if let Resume::Become(mut waiting) = step {
-        step = Resume::Wait;
-        while matches!(step, Resume::Wait) {
+    let mut step = Poll::Ready((api(TxnOffsetCommitRequest::KEY).unwrap().handle)(cx, body).unwrap());
+    if let Poll::Ready(Step::Wait(mut waiting)) = step {
+        step = Poll::Pending;
+        while step.is_pending() {
             step = match cx.out.calls.pop() {
                 Some((token, Call::Routed(RoutedCall::Verify { flow, .. }))) => {
                     assert_eq!(flow == TransactionFlow::V2, version >= 5);
                     let answer = RoutedAnswer::from(*verifications.next().expect("no more questions"));
-                    waiting.resume(cx, token, Answer::Routed(answer))
+                    waiting.resume(cx, Event::Answer { token, answer: Answer::Routed(answer) })
                 }
                 Some((token, Call::Group(..))) if written != ErrorCode::None => {
-                    waiting.resume(cx, token, Answer::Group(GroupResponse::Failed(written)))
+                    waiting.resume(cx, Event::Answer { token, answer: Answer::Group(GroupResponse::Failed(written)) })
                 }
                 Some((token, Call::Group(_, GroupRequest::CommitInTransaction(request)))) => {
                     assert_eq!(request.connection, (version < 5).then_some(cx.connection.serial));
                     let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
-                    waiting.resume(cx, token, Answer::Group(GroupResponse::Commit(vec![committed])))
+                    waiting.resume(
+                        cx,
+                        Event::Answer { token, answer: Answer::Group(GroupResponse::Commit(vec![committed])) },
+                    )
                 }
-                None if waiting.deadline() < Instant::NEVER => waiting.expire(cx),
+                None if waiting.deadline() < Instant::NEVER => waiting.resume(cx, Event::Expired),
                 other => panic!("{other:?}"),
             }
             .unwrap();
         }
     }
-    let Resume::Reply(frame) = step else { panic!("a response is due") };
+    let Poll::Ready(Step::Reply(frame)) = step else { panic!("a response is due") };
     let response = TxnOffsetCommitResponse::decode(&mut frame.to_bytes(), version).unwrap();
     response.topics.iter().map(|topic| topic.partitions[0].error_code).collect()
 }
