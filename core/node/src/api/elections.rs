@@ -55,7 +55,7 @@ pub(super) fn hold(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle
         return handle(cx, body);
     }
     let NeededLeaders { asked, changes_nothing } = read(cx, body.clone())?;
-    match Wait::begin(cx, asked) {
+    match ElectionWait::begin(cx, asked) {
         Some(wait) => Ok(Step::Wait(Box::new(HeldRequest { wait, body, handle, changes_nothing }))),
         None => handle(cx, body),
     }
@@ -63,7 +63,7 @@ pub(super) fn hold(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle
 
 /// A wait for the elections of some partitions.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct ElectionWait {
     asked: LeaderQuery,
     /// The token of the answer that will report the end of an election.
     token: u64,
@@ -72,7 +72,7 @@ pub(super) struct Wait {
     limit: Instant,
 }
 
-impl Wait {
+impl ElectionWait {
     /// Starts waiting for the elections of the partitions in `asked`; `None` if there is no election to wait for.
     pub(super) fn begin(cx: &mut Context<'_>, asked: LeaderQuery) -> Option<Self> {
         let (token, until) = cx.await_leader(&asked)?;
@@ -85,9 +85,13 @@ impl Wait {
         if partitions.is_empty() { None } else { Self::begin(cx, LeaderQuery::Partitions(partitions)) }
     }
 
-    /// Whether this wait expects the answer with this token.
-    pub(super) const fn is_for(&self, token: u64) -> bool {
-        self.token == token
+    /// Whether `event` reports that an awaited election has ended, or that the time for it is over.
+    pub(super) const fn is_woken_by(&self, event: &Event) -> bool {
+        match event {
+            Event::Answer { token, .. } => *token == self.token,
+            Event::Expired => true,
+            _ => false,
+        }
     }
 
     /// Called when an awaited election ends or times out. Returns whether the request must keep waiting for another
@@ -115,28 +119,18 @@ impl Wait {
 
 /// A request that is held back until the elections of its partitions end or the wait times out.
 struct HeldRequest {
-    wait: Wait,
+    wait: ElectionWait,
     body: Bytes,
     handle: Handle,
     changes_nothing: bool,
 }
 
-impl HeldRequest {
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.wait.goes_on(cx) {
+impl Waiting for HeldRequest {
+    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        if !self.wait.is_woken_by(&event) || self.wait.goes_on(cx) {
             return Ok(Poll::Pending);
         }
         (self.handle)(cx, std::mem::take(&mut self.body)).map(Poll::Ready)
-    }
-}
-
-impl Waiting for HeldRequest {
-    fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
-        match event {
-            Event::Answer { token, .. } if self.wait.is_for(token) => self.go_on(cx),
-            Event::Expired => self.go_on(cx),
-            _ => Ok(Poll::Pending),
-        }
     }
 
     fn overlap(&self) -> Overlap {

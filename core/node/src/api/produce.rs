@@ -5,6 +5,14 @@
 //! request's `acks` setting is satisfied. The topic's [`Policy`] may refuse a batch, or have a service
 //! validate it first. A batch that begins a transaction first waits for its coordinator.
 //!
+//! | file | job |
+//! | --- | --- |
+//! | this one | decodes the request, and accepts or refuses each batch by its partition |
+//! | `waiting.rs` | takes an accepted batch through the following stages, and hands it to its replica |
+//! | `checks.rs` | checks the records, on this thread or on a worker |
+//! | `verify.rs` | asks the coordinator about a batch that begins a transaction |
+//! | `respond.rs` | collects the results, and builds the response |
+//!
 //! The broker checks compressed records as a stream (`protocol/src/check/scan.rs`), with one block or window in memory.
 //! It holds a whole batch decompressed only if it must correct or refuse the batch, or if a setting of the topic
 //! requires further checks of the records.
@@ -34,21 +42,22 @@
 //! offsets and timestamps.
 
 mod append;
+mod checks;
 mod legacy;
 mod respond;
 mod verify;
 mod waiting;
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
+use millrace_metadata::{Image, Topic};
 use millrace_replica::Acks;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
-use self::append::Append;
-use self::respond::PartitionResult;
-use self::verify::Verifier;
+use self::append::{Append, Receipt};
+use self::checks::UncheckedBatch;
 use self::waiting::PendingProduce;
 use super::access::Resource;
 use super::{Api, Context, Step, lookup, referral};
@@ -70,6 +79,15 @@ const ZSTD_FROM: i16 = 7;
 /// (KIP-516).
 const TOPIC_IDS_FROM: i16 = 13;
 
+/// The topic that a client may write to, and the terms of its request.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    policy: Policy<'a>,
+    terms: WriteTerms,
+    acks: Acks,
+    deadline: Instant,
+}
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if cx.version < SERVED_FROM {
         return legacy::refuse(cx, &body);
@@ -83,99 +101,100 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     // The timeout applies only to acks=all, which waits for other replicas. With acks 0 or 1 the leader completes the
     // write alone, and a short timeout such as 0 must not fail it.
-    let deadline = match acks {
-        Ok(Acks::All) => deadline::after_ms(cx.now, request.timeout_ms),
-        _ => Instant::NEVER,
-    };
+    let deadline = if acks == Ok(Acks::All) { deadline::after_ms(cx.now, request.timeout_ms) } else { Instant::NEVER };
     let image = cx.image();
     let terms = WriteTerms::new(cx.shared, &image, cx.version >= ZSTD_FROM);
-    let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
-    let mut producing = PendingProduce::new(acks == Ok(Acks::None), verifier);
-    let id = request.transactional_id.as_ref();
-    let may_use_id = id.map_or(Ok(()), |id| cx.require(Operation::Write, Resource::TransactionalId(id)));
-    for topic in request.topic_data {
-        let found = may_use_id.and_then(|()| {
-            if cx.version >= TOPIC_IDS_FROM {
-                cx.topic_by_id_for(Operation::Write, &image, topic.topic_id)
-            } else {
-                cx.topic_for(Operation::Write, &image, &topic.name)
-            }
+    let transactional_id = request.transactional_id.as_ref().map(|id| id.as_str());
+    let may_use_id = match transactional_id {
+        Some(id) => cx.require(Operation::Write, Resource::TransactionalId(id)),
+        None => Ok(()),
+    };
+
+    let mut produce = PendingProduce::new(acks == Ok(Acks::None), transactional_id);
+    for named in request.topic_data {
+        // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
+        let target = may_use_id.and_then(|()| {
+            let policy = Policy::new(&image, find_topic(cx, &image, &named)?);
+            let acks = acks?;
+            policy.check_producer(cx.client())?;
+            Ok(Target { policy, terms, acks, deadline })
         });
-        let hash = millrace_protocol::crc32c(topic.name.as_bytes()) ^ topic.topic_id.as_fields().0;
-        producing.topic(topic.name, topic.topic_id, topic.partition_data.len());
-        for data in topic.partition_data {
-            // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
-            let target = found.and_then(|topic| {
-                let target = Target { acks: acks?, deadline, policy: Policy::new(&image, topic), terms };
-                target.policy.check_producer(cx.client())?;
-                Ok(target)
-            });
-            submit(cx, &mut producing, target, hash, data);
+        let topic_hash = millrace_protocol::crc32c(named.name.as_bytes()) ^ named.topic_id.as_fields().0;
+        produce.add_topic(named.name, named.topic_id, named.partition_data.len());
+        for data in named.partition_data {
+            submit(cx, &mut produce, target, topic_hash, data);
         }
     }
-    producing.begin(cx)
+    produce.begin(cx)
 }
 
-/// Passes the batch of a partition on, or records its refusal. `hash` stands for its topic.
+/// Returns the topic that the request names, if the client may write to it.
+fn find_topic<'a>(cx: &mut Context<'_>, image: &'a Image, named: &TopicProduceData) -> Result<&'a Topic, ErrorCode> {
+    if cx.version >= TOPIC_IDS_FROM {
+        cx.topic_by_id_for(Operation::Write, image, named.topic_id)
+    } else {
+        cx.topic_for(Operation::Write, image, &named.name)
+    }
+}
+
+/// Passes the batch of one partition on to its check, or records its refusal.
 fn submit(
     cx: &mut Context<'_>,
-    producing: &mut PendingProduce,
+    produce: &mut PendingProduce,
     target: Result<Target<'_>, ErrorCode>,
-    hash: u32,
+    topic_hash: u32,
     data: PartitionProduceData,
 ) {
-    let number = data.index;
-    let size = data.records.as_ref().map_or(0, Bytes::len);
-    let id = data.records.as_ref().and_then(|records| BatchId::of(hash, number, records));
-    let is_pipelined = id.is_some_and(|id| cx.connection.last_batches.receive(id));
-    let refusal = match target {
-        Ok(target) => {
-            let partition = TopicPartition::new(target.policy.topic().id, number);
-            match accept(cx, &target, data) {
-                Ok((Admitted { check, base_offset: at }, awaits_election)) => {
-                    let Target { acks, deadline, .. } = target;
-                    let append = Append { partition, acks, deadline, at, id, is_pipelined, awaits_election };
-                    return producing.take(cx, append, check, size);
-                }
-                Err(refusal) => PartitionResult::from(refusal).at(partition),
-            }
-        }
-        Err(error) => PartitionResult::refused(error),
+    // The connection remembers a refused batch too, so that the producer's next one does not overtake it.
+    let batch_id = data.records.as_ref().and_then(|records| BatchId::of(topic_hash, data.index, records));
+    let is_pipelined = batch_id.is_some_and(|id| cx.connection.last_batches.receive(id));
+    let receipt = Receipt { entry: produce.add_partition(data.index), batch_id };
+    let target = match target {
+        Ok(target) => target,
+        Err(error) => return produce.refuse_topic(cx, receipt, error),
     };
-    if let Some(id) = id {
-        cx.connection.last_batches.answer(id, refusal.error());
+    let partition = TopicPartition::new(target.policy.topic().id, data.index);
+    let size = data.records.as_ref().map_or(0, Bytes::len);
+    match accept(cx, &target, data) {
+        Ok(Accepted { admitted: Admitted { check, base_offset }, awaits_election }) => {
+            let Target { acks, deadline, .. } = target;
+            let append = Append { partition, acks, deadline, base_offset, is_pipelined, awaits_election, receipt };
+            produce.check(cx, UncheckedBatch { append, check, size });
+        }
+        Err(refusal) => produce.conclude(cx, receipt, partition, refusal.into()),
     }
-    producing.record_result(cx.version, number, refusal);
 }
 
-/// The acks, deadline and topic for the records of a partition.
-struct Target<'a> {
-    acks: Acks,
-    deadline: Instant,
-    policy: Policy<'a>,
-    terms: WriteTerms,
+/// A batch that its partition may take.
+struct Accepted {
+    admitted: Admitted,
+    /// Whether the partition has no leader at present.
+    awaits_election: bool,
 }
 
-/// Checks that a partition can accept a write. Also returns whether the batch must wait for an election.
-fn accept(cx: &Context<'_>, target: &Target<'_>, data: PartitionProduceData) -> Result<(Admitted, bool), Refusal> {
+/// Checks that a partition can take a batch.
+///
+/// Leadership and the in-sync replicas may change before the append, so the replica checks them again. Checking them
+/// here spares the broker the check of records that it would refuse anyway.
+fn accept(cx: &Context<'_>, target: &Target<'_>, data: PartitionProduceData) -> Result<Accepted, Refusal> {
     let policy = target.policy;
     policy.check_fields(&data.unknown_tagged_fields)?;
+
     let view = lookup::hosted(cx.directory, policy.topic(), data.index)?;
-    // Check leadership and the number of in-sync replicas early. Both may change before the append, so the replica
-    // checks them again.
-    let leads = view.leader_epoch().is_some();
+    let is_leader = view.leader_epoch().is_some();
     // A broker that is cut off may never learn the leader, and the errors of later checks would keep the client here.
-    if !leads && (view.leader().is_some() || referral::strands_clients(cx)) {
+    if !is_leader && (view.leader().is_some() || referral::strands_clients(cx)) {
         return Err(ErrorCode::NotLeaderOrFollower.into());
     }
     match policy.writable(&view) {
         Writable::Yes => {}
-        Writable::NotYet(_) if !leads => return Err(ErrorCode::NotLeaderOrFollower.into()),
+        Writable::NotYet(_) if !is_leader => return Err(ErrorCode::NotLeaderOrFollower.into()),
         Writable::NotYet(refusal) | Writable::No(refusal) => return Err(refusal),
     }
-    if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(policy.topic(), data.index) {
+    if is_leader && target.acks == Acks::All && view.in_sync() < min_in_sync(policy.topic(), data.index) {
         return Err(ErrorCode::NotEnoughReplicas.into());
     }
+
     let admitted = policy.admit(cx.client(), target.terms, &view, data.records.unwrap_or_default())?;
-    Ok((admitted, !leads))
+    Ok(Accepted { admitted, awaits_election: !is_leader })
 }

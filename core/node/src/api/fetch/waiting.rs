@@ -26,7 +26,7 @@ use millrace_types::{ErrorCode, Instant, Timestamp, TopicPartition};
 
 use super::read::{self, Budget, Consumer, Outcome};
 use super::{FOLLOWERS_FROM, OpenedFetch, READ_COMMITTED, Target, respond};
-use crate::api::elections::Wait;
+use crate::api::elections::ElectionWait;
 use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Event, Progress, Step, Waiting};
 use crate::call::Answer;
@@ -64,7 +64,7 @@ pub(super) struct PendingFetch {
     warm_rounds: u32,
     /// Set while the fetch waits for an election, so that its response can redirect the consumer to the new leader.
     /// Only a fetch that has found no records waits for this.
-    election: Option<Wait>,
+    election: Option<ElectionWait>,
 }
 
 impl PendingFetch {
@@ -145,7 +145,7 @@ impl PendingFetch {
         if !has_records && self.election.is_none() {
             let partitions = self.outcomes.iter().filter(|outcome| led_elsewhere(outcome));
             let partitions = partitions.filter_map(|outcome| outcome.partition).collect();
-            self.election = Wait::for_leaders(cx, partitions);
+            self.election = ElectionWait::for_leaders(cx, partitions);
             if self.election.is_some() {
                 self.watch(cx);
                 return Ok(Poll::Pending);
@@ -295,8 +295,13 @@ impl PendingFetch {
 
     /// Handles the end of an awaited election, and ignores any other answer. Answers to watches go to `advanced`
     /// instead, and a fetch makes no other calls.
-    fn answered(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Progress {
-        if self.election.as_ref().is_some_and(|wait| wait.is_for(token)) { self.elected(cx) } else { Ok(Poll::Pending) }
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
+        let event = Event::Answer { token, answer };
+        if self.election.as_ref().is_some_and(|wait| wait.is_woken_by(&event)) {
+            self.elected(cx)
+        } else {
+            Ok(Poll::Pending)
+        }
     }
 
     fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Progress {

@@ -1,20 +1,21 @@
-//! The result for one partition's records, and its entry in the response.
+//! Collects the result of each partition, and builds the response.
 
-use bytes::Bytes;
-use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
+use kafka_protocol::messages::{ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_protocol::BatchError;
 use millrace_replica::PartitionAnswer;
 use millrace_storage::AppendError;
 use millrace_types::{ErrorCode, Offset, Timestamp, TopicPartition};
+use uuid::Uuid;
 
-use crate::api::Context;
 use crate::api::leaders::{LeaderEndpoint, Leaders};
+use crate::api::{Context, Step};
 use crate::call::Answer;
 use crate::policy::Refusal;
+use crate::wire::WireError;
 
 /// First version with messages for errors (KIP-467).
 const MESSAGES_FROM: i16 = 8;
@@ -23,140 +24,201 @@ const LEADER_FROM: i16 = 10;
 /// First version whose clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 11;
 
+/// Stands for an offset, a time or an epoch that is not known.
+const UNKNOWN: i8 = -1;
+
 /// The result for one partition's records.
 #[derive(Debug)]
-pub(super) struct PartitionResult {
-    error: ErrorCode,
-    base_offset: Offset,
-    log_append_time: Timestamp,
-    log_start: Offset,
-    message: Option<String>,
-    /// The indexes within the batch of the records that caused the error, each with a reason of its own if it has one.
-    records: Vec<(i32, Option<StrBytes>)>,
-    details: Option<Box<(i32, Bytes)>>,
-    /// The partition, if the client may have to be redirected to its leader.
-    partition: Option<TopicPartition>,
-}
-
-impl From<Refusal> for PartitionResult {
-    fn from(Refusal { code, message, records, details }: Refusal) -> Self {
-        Self { message, records, details: details.map(Box::new), ..Self::refused(code) }
-    }
+pub(super) enum PartitionResult {
+    Appended { base_offset: Offset, log_append_time: Timestamp, log_start: Offset },
+    Refused { refusal: Refusal, log_start: Offset },
 }
 
 impl PartitionResult {
-    /// The result when nothing was appended.
-    pub(super) fn refused(error: ErrorCode) -> Self {
-        Self {
-            error,
-            base_offset: -1,
-            log_append_time: -1,
-            log_start: -1,
-            message: None,
-            records: Vec::new(),
-            details: None,
-            partition: None,
+    pub(super) const fn error(&self) -> ErrorCode {
+        match self {
+            Self::Appended { .. } => ErrorCode::None,
+            Self::Refused { refusal, .. } => refusal.code,
         }
-    }
-
-    /// The result when nothing was appended, with a message for the client.
-    pub(super) fn explained(error: ErrorCode, why: impl Into<String>) -> Self {
-        Self { message: Some(why.into()), ..Self::refused(error) }
-    }
-
-    /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.
-    pub(super) fn at(self, partition: TopicPartition) -> Self {
-        Self { partition: Some(partition), ..self }
     }
 
     /// Converts a replica's answer.
     pub(super) fn of(answer: Answer) -> Self {
         match answer {
             Answer::Partition(PartitionAnswer::Produced { base_offset, log_append_time, log_start }) => {
-                Self { base_offset, log_append_time, log_start, ..Self::refused(ErrorCode::None) }
+                Self::Appended { base_offset, log_append_time, log_start }
             }
             Answer::Partition(PartitionAnswer::Refused { error, log_start }) => {
-                let base = match &error {
-                    AppendError::Batch(error) => Refusal::from(error).into(),
-                    error => Self { message: Some(error.to_string()), ..Self::refused(error.error_code()) },
+                let refusal = match &error {
+                    AppendError::Batch(error) => error.into(),
+                    error => Refusal::explained(error.error_code(), error.to_string()),
                 };
-                Self { log_start, ..base }
+                Self::Refused { refusal, log_start }
             }
-            Answer::Partition(PartitionAnswer::Declined(refusal)) => Refusal::from(refusal).into(),
-            Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => Self::refused(error),
+            Answer::Partition(PartitionAnswer::Declined(cause)) => Refusal::from(cause).into(),
+            Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => error.into(),
             Answer::Partition(_)
             | Answer::Group(_)
             | Answer::Transaction(_)
             | Answer::Metadata(_)
             | Answer::Elected(_)
-            | Answer::Routed(_) => Self::refused(ErrorCode::UnknownServerError),
+            | Answer::Routed(_) => ErrorCode::UnknownServerError.into(),
         }
     }
+}
 
-    pub(super) const fn error(&self) -> ErrorCode {
-        self.error
+impl From<Refusal> for PartitionResult {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused { refusal, log_start: UNKNOWN.into() }
+    }
+}
+
+impl From<ErrorCode> for PartitionResult {
+    fn from(error: ErrorCode) -> Self {
+        Refusal::from(error).into()
+    }
+}
+
+/// The place of a partition's entry: `responses[topic].partition_responses[partition]`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EntryId {
+    topic: usize,
+    partition: usize,
+}
+
+/// A response while its results come in. It lists the topics and partitions in the order of the request.
+#[derive(Default)]
+pub(super) struct ResponseDraft {
+    response: ProduceResponse,
+    /// The number of entries without a result.
+    missing: usize,
+    has_error: bool,
+    /// The number of invalid records that the entries name.
+    named_records: usize,
+    /// The partitions whose entries should name their leaders, because this broker does not lead them.
+    led_elsewhere: Vec<(TopicPartition, EntryId)>,
+}
+
+impl ResponseDraft {
+    /// Adds a topic, with the name or id from the request. Partitions added afterwards belong to it.
+    pub(super) fn add_topic(&mut self, name: TopicName, id: Uuid, partitions: usize) {
+        let topic = TopicProduceResponse::default().with_name(name).with_topic_id(id);
+        self.response.responses.push(topic.with_partition_responses(Vec::with_capacity(partitions)));
     }
 
-    pub(super) const fn is_error(&self) -> bool {
-        !matches!(self.error, ErrorCode::None)
+    /// Adds an entry without a result to the last topic.
+    pub(super) fn add_partition(&mut self, number: i32) -> EntryId {
+        assert!(!self.response.responses.is_empty(), "a topic is added before its partitions");
+        let topic = self.response.responses.len() - 1;
+        let entries = &mut self.response.responses[topic].partition_responses;
+        entries.push(PartitionProduceResponse::default().with_index(number));
+        self.missing += 1;
+        EntryId { topic, partition: entries.len() - 1 }
     }
 
-    /// Returns the partition if the error is `NOT_LEADER_OR_FOLLOWER`, so that the caller can look up its leader.
-    pub(super) fn led_elsewhere(&self) -> Option<TopicPartition> {
-        self.partition.filter(|_| self.error == ErrorCode::NotLeaderOrFollower)
+    /// Gives an entry its result.
+    pub(super) fn fill(&mut self, version: i16, id: EntryId, result: PartitionResult) {
+        assert!(self.missing > 0, "each entry gets one result");
+        self.missing -= 1;
+        self.has_error |= result.error() != ErrorCode::None;
+        self.write(version, id, result);
     }
 
-    /// Builds the response entry for partition `number`. `current_leader` is left for `add_leader` to fill in.
-    ///
-    /// `named` counts the invalid records that the response names. Above [`BatchError::RECORDS_MAX`] an entry names only
-    /// its first one, because a name takes many times the bytes of a small record.
-    pub(super) fn response(self, version: i16, number: i32, named: &mut usize) -> PartitionProduceResponse {
-        let error = match self.error {
-            ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
-            error => error,
-        };
-        let mut response = PartitionProduceResponse::default()
-            .with_index(number)
-            .with_error_code(error.code())
-            .with_base_offset(self.base_offset)
-            .with_log_append_time_ms(self.log_append_time)
-            .with_log_start_offset(self.log_start);
-        if version >= MESSAGES_FROM {
-            let message = self.message.map(StrBytes::from_string);
-            for (record, reason) in self.records.into_iter().take(BatchError::RECORDS_MAX.saturating_sub(*named).max(1))
-            {
-                *named += 1;
-                let blamed = BatchIndexAndErrorMessage::default().with_batch_index(record);
-                response.record_errors.push(blamed.with_batch_index_error_message(reason.or_else(|| message.clone())));
+    /// Makes an entry name the leader of `partition`, if one is known when the response is built.
+    pub(super) fn redirect(&mut self, id: EntryId, partition: TopicPartition) {
+        self.led_elsewhere.push((partition, id));
+    }
+
+    /// Returns the base offset that an entry acknowledges, unless it has an error.
+    pub(super) fn acknowledged(&self, id: EntryId) -> Option<Offset> {
+        let entry = &self.response.responses[id.topic].partition_responses[id.partition];
+        (entry.error_code == ErrorCode::None.code()).then_some(entry.base_offset)
+    }
+
+    /// Replaces the acknowledgement in an entry by `error`.
+    pub(super) fn withdraw(&mut self, version: i16, id: EntryId, error: ErrorCode) {
+        self.write(version, id, error.into());
+    }
+
+    /// Whether every entry has its result.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.missing == 0
+    }
+
+    pub(super) const fn has_error(&self) -> bool {
+        self.has_error
+    }
+
+    pub(super) fn led_elsewhere(&self) -> Vec<TopicPartition> {
+        self.led_elsewhere.iter().map(|(partition, _)| *partition).collect()
+    }
+
+    /// Names the leaders that are known by now, and encodes the response.
+    pub(super) fn finish(&mut self, cx: &Context<'_>) -> Result<Step, WireError> {
+        assert!(self.is_complete(), "a response waits for all its results");
+        if cx.version >= LEADER_FROM && !self.led_elsewhere.is_empty() {
+            self.name_leaders(cx);
+        }
+        cx.reply(&self.response)
+    }
+
+    fn name_leaders(&mut self, cx: &Context<'_>) {
+        let mut leaders = Leaders::default();
+        for (partition, id) in std::mem::take(&mut self.led_elsewhere) {
+            let current = leaders.current(cx, partition, ErrorCode::NotLeaderOrFollower, UNKNOWN.into());
+            if let Some((leader, epoch)) = current {
+                self.response.responses[id.topic].partition_responses[id.partition].current_leader =
+                    LeaderIdAndEpoch::default().with_leader_id(leader.0.into()).with_leader_epoch(epoch);
             }
-            response.error_message = message;
-            response.unknown_tagged_fields.extend(self.details.map(|field| *field));
         }
-        response
-    }
-}
-
-/// Sets `current_leader` in a `NOT_LEADER_OR_FOLLOWER` entry, if the leader is known and the version has the field.
-pub(super) fn add_leader(
-    cx: &Context<'_>,
-    partition: TopicPartition,
-    leaders: &mut Leaders,
-    response: &mut PartitionProduceResponse,
-) {
-    if cx.version >= LEADER_FROM
-        && let Some((leader, epoch)) = leaders.current(cx, partition, ErrorCode::NotLeaderOrFollower, -1)
-    {
-        response.current_leader = LeaderIdAndEpoch::default().with_leader_id(leader.0.into()).with_leader_epoch(epoch);
-    }
-}
-
-/// Adds the endpoints of the leaders.
-pub(super) fn add_endpoints(cx: &Context<'_>, leaders: &Leaders, response: &mut ProduceResponse) {
-    if cx.version >= LEADER_FROM {
-        let node = |at: LeaderEndpoint| {
-            let node = NodeEndpoint::default().with_node_id(at.id.0.into()).with_host(at.host);
-            node.with_port(at.port).with_rack(at.rack)
+        let node = |endpoint: LeaderEndpoint| {
+            let node = NodeEndpoint::default().with_node_id(endpoint.id.0.into()).with_host(endpoint.host);
+            node.with_port(endpoint.port).with_rack(endpoint.rack)
         };
-        response.node_endpoints = leaders.endpoints(cx).into_iter().map(node).collect();
+        self.response.node_endpoints = leaders.endpoints(cx).into_iter().map(node).collect();
     }
+
+    fn write(&mut self, version: i16, id: EntryId, result: PartitionResult) {
+        let entry = &mut self.response.responses[id.topic].partition_responses[id.partition];
+        match result {
+            PartitionResult::Appended { base_offset, log_append_time, log_start } => {
+                entry.base_offset = base_offset;
+                entry.log_append_time_ms = log_append_time;
+                entry.log_start_offset = log_start;
+            }
+            PartitionResult::Refused { refusal, log_start } => {
+                entry.error_code = known_code(refusal.code, version).code();
+                entry.base_offset = UNKNOWN.into();
+                entry.log_append_time_ms = UNKNOWN.into();
+                entry.log_start_offset = log_start;
+                if version >= MESSAGES_FROM {
+                    explain(entry, refusal, &mut self.named_records);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the code by which a client of this `version` knows `error`.
+const fn known_code(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+        error => error,
+    }
+}
+
+/// Writes the reasons of `refusal` into `entry`.
+///
+/// Once a response has `named` [`BatchError::RECORDS_MAX`] invalid records, each further entry names only its first
+/// one, because a name takes many times the bytes of a small record.
+fn explain(entry: &mut PartitionProduceResponse, refusal: Refusal, named: &mut usize) {
+    let message = refusal.message.map(StrBytes::from_string);
+    let room = BatchError::RECORDS_MAX.saturating_sub(*named).max(1);
+    for (record, reason) in refusal.records.into_iter().take(room) {
+        let blamed = BatchIndexAndErrorMessage::default().with_batch_index(record);
+        entry.record_errors.push(blamed.with_batch_index_error_message(reason.or_else(|| message.clone())));
+        *named += 1;
+    }
+    entry.error_message = message;
+    entry.unknown_tagged_fields.extend(refusal.details);
 }

@@ -32,36 +32,29 @@ use std::sync::Arc;
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::membership::Feature;
-use millrace_protocol::ValidBatches;
 use millrace_types::{ErrorCode, InheritedTransaction, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
-use super::append::{Append, ResponseIndex};
-use super::respond::PartitionResult;
+use super::append::{Append, CheckedBatch};
 use crate::api::Context;
 use crate::call::Call;
+use crate::policy::Refusal;
 
 /// First version in which the broker adds the partition to the transaction.
 const IMPLICIT_ADD_FROM: i16 = 12;
 
-/// A checked batch, with its destination and its entry in the response.
-pub(super) struct Batch {
-    pub(super) append: Append,
-    pub(super) response_index: ResponseIndex,
-    pub(super) batches: ValidBatches,
-}
-
 /// The next step for a batch.
-pub(super) enum Admission {
+pub(super) enum Verification {
     /// The batch goes to its replica, with a token if it may begin a transaction.
-    Send(Batch, Option<VerificationToken>),
+    Passed(CheckedBatch, Option<VerificationToken>),
     /// The batch waits for the coordinator's answer.
-    Asked,
-    /// The batch is refused.
-    Refuse(Batch, PartitionResult),
+    Pending,
+    Failed(Append, Refusal),
 }
 
-/// The state of the partition when the coordinator was asked.
+/// A call to the coordinator, and the state of the partition at that time.
 struct Question {
+    /// The token of the call.
+    call: u64,
     token: VerificationToken,
     /// Whether the producer's previous transaction had no marker yet when the token was taken. That marker voids the
     /// token.
@@ -71,68 +64,72 @@ struct Question {
 
 /// The batches of one Produce request that wait for the coordinator.
 pub(super) struct Verifier {
-    pub(super) transactional_id: Option<Arc<str>>,
+    transactional_id: Option<Arc<str>>,
     /// By the tokens of their calls.
-    asked: BTreeMap<u64, (Batch, Question)>,
+    pending: BTreeMap<u64, (CheckedBatch, Question)>,
 }
 
 impl Verifier {
     pub(super) fn new(transactional_id: Option<&str>) -> Self {
-        Self { transactional_id: transactional_id.map(Arc::from), asked: BTreeMap::new() }
+        Self { transactional_id: transactional_id.map(Arc::from), pending: BTreeMap::new() }
+    }
+
+    pub(super) fn transactional_id(&self) -> Option<&str> {
+        self.transactional_id.as_deref()
     }
 
     /// Whether a batch waits for the coordinator.
     pub(super) fn is_waiting(&self) -> bool {
-        !self.asked.is_empty()
+        !self.pending.is_empty()
     }
 
     /// Whether `call` is the token of a question to the coordinator.
     pub(super) fn has_asked(&self, call: u64) -> bool {
-        self.asked.contains_key(&call)
+        self.pending.contains_key(&call)
     }
 
     /// Decides whether `batch` can go to its replica at once. If it begins a transaction, asks the coordinator.
-    pub(super) fn admit(&mut self, cx: &mut Context<'_>, batch: Batch) -> Admission {
+    pub(super) fn verify(&mut self, cx: &mut Context<'_>, batch: CheckedBatch) -> Verification {
         if !batch.batches.header().is_transactional() {
-            return Admission::Send(batch, None);
+            return Verification::Passed(batch, None);
         }
         match self.ask(cx, &batch) {
-            Ok(None) => Admission::Send(batch, None),
-            Ok(Some((call, question))) => {
-                self.asked.insert(call, (batch, question));
-                Admission::Asked
+            Ok(None) => Verification::Passed(batch, None),
+            Ok(Some(question)) => {
+                self.pending.insert(question.call, (batch, question));
+                Verification::Pending
             }
-            Err(result) => Admission::Refuse(batch, result),
+            Err(refusal) => Verification::Failed(batch.append, refusal),
         }
     }
 
     /// Calls the coordinator, unless the batch's transaction is known to be open in the partition or an earlier batch
-    /// has to open it. Returns the token of the call, and the question.
-    fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, Question)>, PartitionResult> {
-        let header = batch.batches.header();
-        let partition = batch.append.partition;
+    /// has to open it.
+    fn ask(&self, cx: &mut Context<'_>, batch: &CheckedBatch) -> Result<Option<Question>, Refusal> {
         let Some(transactional_id) = &self.transactional_id else {
             let why = "a transactional batch needs a request with a transactional id";
-            return Err(PartitionResult::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));
+            return Err(Refusal::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));
         };
-        let view = cx.directory.partition(&partition);
-        let view = view.ok_or_else(|| PartitionResult::refused(ErrorCode::NotLeaderOrFollower))?;
+        let partition = batch.append.partition;
+        let view = cx.directory.partition(&partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let header = batch.batches.header();
         let open = view.log.open_transaction(header.producer_id);
         let inherited = open.and_then(|open| view.inherited(open)).filter(|open| {
             !cx.connection.confirmed.contains(partition, open)
                 && cx.image().membership().supports(Feature::MarkerHistory)
         });
         let follows_open = open.is_some_and(|open| open.producer.epoch < header.producer_epoch);
-        if inherited.is_none() && (batch.append.is_pipelined || (open.is_some() && !follows_open)) {
+        let joins_open = open.is_some() && !follows_open;
+        if inherited.is_none() && (joins_open || batch.append.is_pipelined) {
             return Ok(None);
         }
+
         let image = cx.image();
         if !image.membership().supports(Feature::Transactions) {
             let why = "transactions need a finalized upgrade: run `millrace cluster finalize`";
-            return Err(PartitionResult::explained(ErrorCode::InvalidTxnState, why));
+            return Err(Refusal::explained(ErrorCode::InvalidTxnState, why));
         }
-        let topic = image.topic_by_id(partition.topic);
-        let topic = topic.ok_or_else(|| PartitionResult::refused(ErrorCode::UnknownTopicOrPartition))?;
+        let topic = image.topic_by_id(partition.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let flow = if cx.version >= IMPLICIT_ADD_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let token = view.verification_token(flow);
         let call = cx.call(Call::Routed(RoutedCall::Verify {
@@ -143,45 +140,46 @@ impl Verifier {
             partition: partition.partition,
             inherited,
         }));
-        Ok(Some((call, Question { token, follows_open, inherited })))
+        Ok(Some(Question { call, token, follows_open, inherited }))
     }
 
-    /// Handles the coordinator's answer to `call`.
-    pub(super) fn answered(&mut self, cx: &mut Context<'_>, call: u64, answer: RoutedAnswer) -> Admission {
-        let Some((batch, Question { token, follows_open, inherited })) = self.asked.remove(&call) else {
-            return Admission::Asked;
-        };
+    /// Handles the coordinator's answer to `call`, which this verifier [has asked](Self::has_asked).
+    pub(super) fn answered(&mut self, cx: &mut Context<'_>, call: u64, answer: RoutedAnswer) -> Verification {
+        let Some((batch, question)) = self.pending.remove(&call) else { unreachable!("call {call} is no question") };
+        let partition = batch.append.partition;
         let error = match answer {
-            RoutedAnswer::Done if follows_open && !has_earlier_open(cx, batch.append.partition, &batch.batches) => {
-                // The previous transaction's marker has voided the token, so a new token needs a new question.
-                return self.admit(cx, batch);
+            // The previous transaction's marker has voided the token, and a new token needs a new question.
+            RoutedAnswer::Done if question.follows_open && !has_earlier_open(cx, &batch) => {
+                return self.verify(cx, batch);
             }
             RoutedAnswer::Done => {
-                inherited.into_iter().for_each(|open| cx.connection.confirmed.add(batch.append.partition, open));
-                return Admission::Send(batch, Some(token));
+                if let Some(inherited) = question.inherited {
+                    cx.connection.confirmed.add(partition, inherited);
+                }
+                return Verification::Passed(batch, Some(question.token));
             }
             // A follower may merely be behind the marker, and the client has to look for the leader.
-            RoutedAnswer::Failed(_) if inherited.is_some() && !leads(cx, batch.append.partition) => {
-                return Admission::Refuse(batch, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
+            RoutedAnswer::Failed(_) if question.inherited.is_some() && !is_leader(cx, partition) => {
+                return Verification::Failed(batch.append, ErrorCode::NotLeaderOrFollower.into());
             }
-            RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => ErrorCode::CoordinatorNotAvailable,
             RoutedAnswer::Failed(error) => error,
+            RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => ErrorCode::CoordinatorNotAvailable,
         };
-        let code = client_code(error, cx.version);
         let why =
             format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");
-        Admission::Refuse(batch, PartitionResult::explained(code, why))
+        Verification::Failed(batch.append, Refusal::explained(client_code(error, cx.version), why))
     }
 }
 
-fn leads(cx: &Context<'_>, partition: TopicPartition) -> bool {
+fn is_leader(cx: &Context<'_>, partition: TopicPartition) -> bool {
     cx.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
 }
 
 /// Whether the partition has an open transaction of the batch's producer from an earlier epoch.
-fn has_earlier_open(cx: &Context<'_>, partition: TopicPartition, batches: &ValidBatches) -> bool {
-    let header = batches.header();
-    let open = cx.directory.partition(&partition).and_then(|view| view.log.open_transaction(header.producer_id));
+fn has_earlier_open(cx: &Context<'_>, batch: &CheckedBatch) -> bool {
+    let header = batch.batches.header();
+    let view = cx.directory.partition(&batch.append.partition);
+    let open = view.and_then(|view| view.log.open_transaction(header.producer_id));
     open.is_some_and(|open| open.producer.epoch < header.producer_epoch)
 }
 

@@ -1,438 +1,397 @@
-//! A produce request that waits for its partitions.
+//! A produce request from the checks of its batches to its response.
+//!
+//! Each batch passes these stages by itself. It can wait in each of them, and each can refuse it:
+//!
+//! ```text
+//! check the records -> validate them, if the topic asks for it -> verify the transaction -> append in the replica
+//! ```
+//!
+//! The response is sent when every partition has its result. If the partitions that this broker does not lead are
+//! electing leaders, it first waits for these. It can then name them, which saves the client requests and back-offs.
 
-use std::collections::VecDeque;
 use std::task::Poll;
 use std::time::Duration;
 
-use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use kafka_protocol::messages::{ProduceResponse, TopicName};
+use kafka_protocol::messages::TopicName;
 use millrace_mutation::mutation;
-use millrace_protocol::{BatchError, CheckJob, ValidBatches};
+use millrace_protocol::{BatchError, ValidBatches};
 use millrace_replica::{Acks, PartitionOp};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition, VerificationToken};
 use uuid::Uuid;
 
-use super::append::{Append, ResponseIndex};
-use super::respond::{self, PartitionResult};
-use super::verify::{Admission, Batch, Verifier};
+use super::append::{Append, CheckedBatch, Receipt};
+use super::checks::{Checks, UncheckedBatch};
+use super::respond::{EntryId, PartitionResult, ResponseDraft};
+use super::verify::{Verification, Verifier};
 use crate::api::access::Resource;
-use crate::api::elections::Wait;
-use crate::api::leaders::Leaders;
-use crate::api::step::STEP_BYTES;
+use crate::api::elections::ElectionWait;
 use crate::api::{Context, Event, Overlap, Progress, Step, Waiting};
 use crate::call::Answer;
-use crate::policy::{self, Decided, Policy, Validation, ValidationStep};
+use crate::policy::{self, Decided, Policy, Refusal, Validation, ValidationStep};
 use crate::wire::WireError;
 
-/// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
-/// cannot learn of the failure in any other way. Kafka does the same.
-const CLOSING: &str = "a produce request with acks 0 failed";
+/// A client gets no response with acks 0, so only a closed connection can tell it of a failure. Kafka does the same.
+const SILENT_FAILURE: &str = "a produce request with acks 0 failed";
 
 /// The replica may have appended such a batch already, so no error code would be true.
 const REVOKED: &str = "a waiting produce request has lost its permission";
 
 /// The time between two checks of the permissions while a replica keeps a batch waiting.
-const RECHECK: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The memory for one partition of a request, until it is answered.
 const PARTITION_BYTES: usize = 600;
 
-/// A call to a replica, and the response entry that its answer fills in.
-struct Slot {
-    token: u64,
-    sent: Instant,
-    append: Append,
-    response_index: ResponseIndex,
-    /// Whether the batch may wait for the deletion of a key.
-    may_wait: bool,
-}
-
 /// A produce request that collects the results of its partitions.
 pub(super) struct PendingProduce {
-    response: ProduceResponse,
-    /// The partitions that this broker does not lead.
-    led_elsewhere: Vec<(TopicPartition, ResponseIndex)>,
-    /// Set while the request waits only for the partitions in `led_elsewhere` to elect leaders. The response can then
-    /// name the new leaders, which saves the client further requests and retry backoffs.
-    wait: Option<Wait>,
-    /// Whether the client gets no response (acks 0).
-    silent: bool,
-    failed: bool,
-    /// The calls to replicas, in ascending token order.
-    slots: Vec<Slot>,
-    /// Batches queued for validation on a worker thread. They are validated one at a time, so that a connection
-    /// occupies at most one worker thread.
-    slow: VecDeque<(Append, ResponseIndex, CheckJob)>,
-    /// The append whose batch a worker thread is validating.
-    checking: Option<(Append, ResponseIndex)>,
-    /// The bytes that this step has validated.
-    step_bytes: usize,
-    /// The batches that are left to later steps, with their sizes.
-    later: VecDeque<(Append, ResponseIndex, CheckJob, usize)>,
-    validation: Validation<(Append, ResponseIndex)>,
+    checks: Checks,
+    validation: Validation<Append>,
     /// The token of the call that `validation` waits for.
     validation_call: Option<u64>,
     verifier: Verifier,
+    /// The batches that have gone to their replicas, in ascending order of their tokens.
+    sent: Vec<SentBatch>,
+    response: ResponseDraft,
+    /// Set while the response is complete, and waits only for elections.
+    election: Option<ElectionWait>,
+    /// Whether the client gets no response (acks 0).
+    is_silent: bool,
     /// Whether the step that has checked the permissions is over.
     has_waited: bool,
-    /// When the batches that wait in their replicas are checked again.
-    recheck: Instant,
-    /// The number of partitions without a result.
-    left: usize,
-    /// The number of invalid records that the response names.
-    named: usize,
+    /// When the permissions are checked again, if replicas may keep batches waiting.
+    recheck_at: Option<Instant>,
     /// The bytes of the partitions' state, here and in their replicas, and of batches that were compressed anew.
     memory: usize,
 }
 
+/// A call that has taken a batch to its replica.
+struct SentBatch {
+    token: u64,
+    sent_at: Instant,
+    append: Append,
+    /// Whether the batch has asked the replica to let it wait for its turn.
+    may_wait: bool,
+}
+
+impl SentBatch {
+    /// Returns the token and the partition by which the call is cancelled.
+    const fn call(&self) -> (u64, TopicPartition) {
+        (self.token, self.append.partition)
+    }
+}
+
+/// The first step, in which the handler adds the partitions of the request.
 impl PendingProduce {
-    pub(super) fn new(silent: bool, verifier: Verifier) -> Self {
+    pub(super) fn new(is_silent: bool, transactional_id: Option<&str>) -> Self {
         Self {
-            response: ProduceResponse::default(),
-            led_elsewhere: Vec::new(),
-            wait: None,
-            silent,
-            failed: false,
-            slots: Vec::new(),
-            slow: VecDeque::new(),
-            checking: None,
-            step_bytes: 0,
-            later: VecDeque::new(),
+            checks: Checks::default(),
             validation: Validation::new(),
             validation_call: None,
-            verifier,
+            verifier: Verifier::new(transactional_id),
+            sent: Vec::new(),
+            response: ResponseDraft::default(),
+            election: None,
+            is_silent,
             has_waited: false,
-            recheck: Instant::NEVER,
-            left: 0,
-            named: 0,
+            recheck_at: None,
             memory: 0,
         }
     }
 
-    /// Starts a new topic in the response, with the name or id from the request. Partitions added afterwards belong to
-    /// this topic.
-    pub(super) fn topic(&mut self, name: TopicName, id: Uuid, partitions: usize) {
-        let topic = TopicProduceResponse::default().with_name(name).with_topic_id(id);
-        self.response.responses.push(topic.with_partition_responses(Vec::with_capacity(partitions)));
-        self.slots.reserve(partitions);
+    /// Adds a topic, with the name or id from the request. Partitions added afterwards belong to it.
+    pub(super) fn add_topic(&mut self, name: TopicName, id: Uuid, partitions: usize) {
+        self.response.add_topic(name, id, partitions);
+        self.sent.reserve(partitions);
     }
 
-    /// Validates a partition's records and sends them to its replica. If validation is expensive, queues them for a
-    /// worker thread instead. Records beyond the bytes of one step wait for another.
-    pub(super) fn take(&mut self, cx: &mut Context<'_>, append: Append, check: CheckJob, size: usize) {
-        let number = append.partition.partition;
-        let response_index = self.push(PartitionProduceResponse::default().with_index(number));
-        self.left += 1;
-        if self.step_bytes + cx.out.scan_cost >= STEP_BYTES {
-            self.later.push_back((append, response_index, check, size));
-            cx.out.continues = true;
-        } else {
-            self.check_now(cx, append, response_index, check, size);
+    /// Adds a partition, for whose result the response waits.
+    pub(super) fn add_partition(&mut self, number: i32) -> EntryId {
+        self.memory += PARTITION_BYTES;
+        self.response.add_partition(number)
+    }
+
+    /// Ends the first step, after all partitions were added.
+    pub(super) fn begin(mut self, cx: &mut Context<'_>) -> Result<Step, WireError> {
+        self.has_waited = true;
+        self.checks.end_step(cx);
+        let progress = self.finish_if_complete(cx)?;
+        Ok(Step::first(progress, self))
+    }
+}
+
+/// The stages of one batch, in their order.
+impl PendingProduce {
+    /// Checks the records of `batch`, now or later.
+    pub(super) fn check(&mut self, cx: &mut Context<'_>, batch: UncheckedBatch) {
+        match self.checks.add(cx, batch) {
+            Some((append, Ok(batches))) => self.validate(cx, append, batches),
+            Some((append, Err(error))) => self.refuse_invalid(cx, append, &error),
+            None => {}
         }
     }
 
-    fn check_now(
-        &mut self,
-        cx: &mut Context<'_>,
-        append: Append,
-        response_index: ResponseIndex,
-        mut check: CheckJob,
-        size: usize,
-    ) {
-        if check.is_slow() {
-            cx.out.scan_cost += check.begin();
-            if check.is_slow() {
-                return self.slow.push_back((append, response_index, check));
-            }
-        }
-        self.step_bytes += size;
-        match check.run() {
-            Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
-            Err(error) => {
-                let result = invalid(cx, append.partition, &error);
-                self.conclude(cx, append, response_index, result);
-            }
-        }
-    }
-
-    /// Passes a well-formed batch on, to its validation if its topic has one.
-    fn admit(&mut self, cx: &mut Context<'_>, Batch { append, response_index, batches }: Batch) {
+    /// Has the records validated, if their topic asks for it.
+    fn validate(&mut self, cx: &mut Context<'_>, append: Append, batches: ValidBatches) {
         self.memory += batches.added_memory();
-        match self.validation.add((append, response_index), append.partition.topic, batches, &mut self.memory) {
-            Some((item, batches)) => self.decide(cx, (item, Ok(batches))),
-            None => self.validate(cx),
+        match self.validation.add(append, append.partition.topic, batches, &mut self.memory) {
+            Some((append, batches)) => self.verify(cx, CheckedBatch { append, batches }),
+            None => self.continue_validation(cx),
         }
     }
 
-    fn validate(&mut self, cx: &mut Context<'_>) {
+    fn continue_validation(&mut self, cx: &mut Context<'_>) {
         let image = cx.image();
         while let Some(step) = self.validation.next(cx.client(), &image) {
             match step {
-                ValidationStep::Decided(decided) => self.decide(cx, decided),
+                ValidationStep::Decided(decided) => self.validated(cx, decided),
                 ValidationStep::Ask(call) => self.validation_call = Some(cx.call_service(call)),
             }
         }
     }
 
-    fn decide(&mut self, cx: &mut Context<'_>, decided: Decided<(Append, ResponseIndex)>) {
-        match decided {
-            ((append, response_index), Ok(batches)) => {
-                let admission = self.verifier.admit(cx, Batch { append, response_index, batches });
-                self.proceed(cx, admission);
-            }
-            ((append, response_index), Err(refusal)) => self.conclude(cx, append, response_index, refusal.into()),
+    fn validated(&mut self, cx: &mut Context<'_>, (append, result): Decided<Append>) {
+        match result {
+            Ok(batches) => self.verify(cx, CheckedBatch { append, batches }),
+            Err(refusal) => self.refuse(cx, append, refusal),
         }
     }
 
-    /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
-    fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
-        match admission {
-            Admission::Send(Batch { append, response_index, mut batches }, token) => {
-                let Append { partition, acks, deadline, at, .. } = append;
-                if self.has_waited
-                    && let Err(refusal) = self.confirm(cx, partition)
-                {
-                    return self.conclude(cx, append, response_index, PartitionResult::refused(refusal));
-                }
-                batches.set_pipelined(append.is_pipelined);
-                let may_wait = policy::may_wait_in_replica(&batches);
-                // The HTTP interface checks the waits of its own clients.
-                if (may_wait || append.awaits_election)
-                    && !cx.connection.origin.is_local
-                    && (cx.viewer().is_some() || !cx.connection.principal.is_anonymous())
-                {
-                    self.recheck = cx.now.instant.after(RECHECK);
-                }
-                let op = PartitionOp::Produce { batches, token, at, acks, deadline };
-                let token = cx.call_partition(partition, op);
-                self.slots.push(Slot { token, sent: cx.now.instant, append, response_index, may_wait });
-            }
-            Admission::Refuse(batch, result) => self.conclude(cx, batch.append, batch.response_index, result),
-            Admission::Asked => {}
+    /// Asks the coordinator, if the batch begins a transaction.
+    fn verify(&mut self, cx: &mut Context<'_>, batch: CheckedBatch) {
+        let verification = self.verifier.verify(cx, batch);
+        self.verified(cx, verification);
+    }
+
+    fn verified(&mut self, cx: &mut Context<'_>, verification: Verification) {
+        match verification {
+            Verification::Passed(batch, token) => self.send(cx, batch, token),
+            Verification::Failed(append, refusal) => self.refuse(cx, append, refusal),
+            Verification::Pending => {}
         }
     }
 
+    /// Sends a batch to its replica, unless the client has lost its permission since the first step.
+    fn send(&mut self, cx: &mut Context<'_>, batch: CheckedBatch, token: Option<VerificationToken>) {
+        let CheckedBatch { append, mut batches } = batch;
+        if self.has_waited
+            && let Err(error) = self.confirm_permission(cx, append.partition)
+        {
+            return self.refuse(cx, append, error.into());
+        }
+        let may_wait = policy::may_wait_in_replica(&batches);
+        if (may_wait || append.awaits_election) && can_lose_permission(cx) {
+            self.recheck_at = Some(cx.now.instant.after(RECHECK_INTERVAL));
+        }
+        batches.set_pipelined(append.is_pipelined);
+        let Append { partition, acks, deadline, base_offset, .. } = append;
+        let call =
+            cx.call_partition(partition, PartitionOp::Produce { batches, token, at: base_offset, acks, deadline });
+        self.sent.push(SentBatch { token: call, sent_at: cx.now.instant, append, may_wait });
+    }
+
+    /// Ends a batch with its `result`.
+    pub(super) fn conclude(
+        &mut self,
+        cx: &mut Context<'_>,
+        receipt: Receipt,
+        partition: TopicPartition,
+        result: PartitionResult,
+    ) {
+        if result.error() == ErrorCode::NotLeaderOrFollower {
+            self.response.redirect(receipt.entry, partition);
+        }
+        self.record(cx, receipt, result);
+    }
+
+    /// Ends a batch whose topic is unknown, or closed to the client.
+    pub(super) fn refuse_topic(&mut self, cx: &mut Context<'_>, receipt: Receipt, error: ErrorCode) {
+        self.record(cx, receipt, error.into());
+    }
+
+    fn refuse(&mut self, cx: &mut Context<'_>, append: Append, refusal: Refusal) {
+        self.conclude(cx, append.receipt, append.partition, refusal.into());
+    }
+
+    fn refuse_invalid(&mut self, cx: &mut Context<'_>, append: Append, error: &BatchError) {
+        let image = cx.directory.image();
+        let refusal = match Policy::of_partition(&image, append.partition) {
+            Some(policy) => policy.explain(error),
+            None => error.into(),
+        };
+        self.refuse(cx, append, refusal);
+    }
+
+    fn record(&mut self, cx: &mut Context<'_>, receipt: Receipt, result: PartitionResult) {
+        if let Some(id) = receipt.batch_id {
+            cx.connection.last_batches.answer(id, result.error());
+        }
+        self.response.fill(cx.version, receipt.entry, result);
+    }
+}
+
+/// The events that end a wait in one of the stages.
+impl PendingProduce {
+    /// Checks the batches that earlier steps have left.
+    fn continued(&mut self, cx: &mut Context<'_>) {
+        self.checks.begin_step(cx);
+        while let Some(batch) = self.checks.next_deferred(cx) {
+            self.check(cx, batch);
+        }
+        self.checks.end_step(cx);
+    }
+
+    fn checked_by_worker(&mut self, cx: &mut Context<'_>, checked: Result<ValidBatches, BatchError>) {
+        let append = self.checks.take_from_worker(cx);
+        let batches = match checked {
+            Ok(batches) => batches,
+            Err(error) => return self.refuse_invalid(cx, append, &error),
+        };
+        let image = cx.directory.image();
+        if let Some(policy) = Policy::of_partition(&image, append.partition)
+            && let Err(refusal) = policy.admit_corrected(cx.client(), append.partition, batches.header())
+        {
+            return self.refuse(cx, append, refusal);
+        }
+        self.validate(cx, append, batches);
+    }
+
+    /// Handles the answer of a service, of a coordinator or of a replica.
+    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) {
+        if self.validation_call == Some(token) {
+            self.validation_call = None;
+            for decided in self.validation.answered(cx.client(), &cx.image(), &answer.routed()) {
+                self.validated(cx, decided);
+            }
+            self.continue_validation(cx);
+        } else if self.verifier.has_asked(token) {
+            let verification = self.verifier.answered(cx, token, answer.routed());
+            self.verified(cx, verification);
+        } else {
+            let Ok(at) = self.sent.binary_search_by_key(&token, |batch| batch.token) else {
+                unreachable!("the request has made no call {token}")
+            };
+            let Append { receipt, partition, .. } = self.sent[at].append;
+            self.conclude(cx, receipt, partition, PartitionResult::of(answer));
+        }
+    }
+}
+
+/// The permissions of a request that waits (security S14).
+impl PendingProduce {
     /// Checks that the client may still write to `partition`.
-    fn confirm(&self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<(), ErrorCode> {
-        if let Some(id) = &self.verifier.transactional_id {
+    fn confirm_permission(&self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<(), ErrorCode> {
+        if let Some(id) = self.verifier.transactional_id() {
             cx.confirm(Operation::Write, Resource::TransactionalId(id))?;
         }
-        let image = cx.image();
-        let Some(topic) = image.topic_by_id(partition.topic) else { return Ok(()) };
-        cx.confirm(Operation::Write, Resource::Topic(&topic.name))
+        match cx.image().topic_by_id(partition.topic) {
+            Some(topic) => cx.confirm(Operation::Write, Resource::Topic(&topic.name)),
+            // The topic has been deleted, so its replica refuses the batch.
+            None => Ok(()),
+        }
     }
 
     /// Takes the batches that have lost their permission back from their replicas. Returns whether there are any.
     fn withdraw_revoked(&self, cx: &mut Context<'_>) -> bool {
-        let before = cx.out.cancelled.len();
-        for slot in &self.slots {
-            if self.confirm(cx, slot.append.partition).is_err() {
-                cx.out.cancelled.push((slot.token, slot.append.partition));
+        let mut is_revoked = false;
+        for batch in &self.sent {
+            if self.confirm_permission(cx, batch.append.partition).is_err() {
+                cx.out.cancelled.push(batch.call());
+                is_revoked = true;
             }
         }
-        cx.out.cancelled.len() > before
+        is_revoked
     }
 
-    /// Hands the next queued batch to a worker thread for validation, unless a validation is already running.
-    fn check_next(&mut self, cx: &mut Context<'_>) {
-        if self.checking.is_none()
-            && let Some((append, response_index, job)) = self.slow.pop_front()
-        {
-            self.checking = Some((append, response_index));
-            cx.check(job);
+    fn recheck_permissions(&mut self, cx: &mut Context<'_>) -> Poll<Step> {
+        self.recheck_at = Some(cx.now.instant.after(RECHECK_INTERVAL));
+        if self.withdraw_revoked(cx) { Poll::Ready(Step::Close(REVOKED)) } else { Poll::Pending }
+    }
+}
+
+/// Whether an ACL or a login can end the client's right to write. The HTTP interface checks its own clients.
+fn can_lose_permission(cx: &Context<'_>) -> bool {
+    !cx.connection.origin.is_local && (cx.viewer().is_some() || !cx.connection.principal.is_anonymous())
+}
+
+/// The end of the request.
+impl PendingProduce {
+    fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Progress {
+        if !self.response.is_complete() {
+            return Ok(Poll::Pending);
         }
-    }
-
-    /// Adds a partition whose result is already known.
-    pub(super) fn record_result(&mut self, version: i16, number: i32, result: PartitionResult) {
-        self.failed |= result.is_error();
-        let led_elsewhere = result.led_elsewhere();
-        let response = result.response(version, number, &mut self.named);
-        let response_index = self.push(response);
-        self.led_elsewhere.extend(led_elsewhere.map(|partition| (partition, response_index)));
-    }
-
-    fn push(&mut self, response: PartitionProduceResponse) -> ResponseIndex {
-        self.memory += PARTITION_BYTES;
-        let topic = self.response.responses.len().saturating_sub(1);
-        let Some(responses) = self.response.responses.last_mut() else { return (topic, 0) };
-        responses.partition_responses.push(response);
-        (topic, responses.partition_responses.len() - 1)
-    }
-
-    /// Called once all partitions are added. Starts the first queued validation, if any. Then waits for the partitions
-    /// that have no result yet, or finishes the request if all have one.
-    pub(super) fn begin(mut self, cx: &mut Context<'_>) -> Result<Step, WireError> {
-        self.has_waited = true;
-        self.check_next(cx);
-        if self.left > 0 {
-            return Ok(Step::Wait(Box::new(self)));
-        }
-        Ok(Step::first(self.finish(cx)?, self))
-    }
-
-    /// Called once every partition has a result. Responds, unless acks is 0. If a partition that this broker does not
-    /// lead is electing a leader, first waits for that election, so as to name the new leader.
-    fn finish(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.recheck != Instant::NEVER && self.withdraw_revoked(cx) {
+        debug_assert!(!self.holds_records(), "a batch with a result is in no stage");
+        if self.recheck_at.is_some() && self.withdraw_revoked(cx) {
             return Ok(Poll::Ready(Step::Close(REVOKED)));
         }
-        if self.silent {
-            return Ok(Poll::Ready(if self.failed { Step::Close(CLOSING) } else { Step::Silent }));
+        if self.is_silent {
+            let step = if self.response.has_error() { Step::Close(SILENT_FAILURE) } else { Step::Silent };
+            return Ok(Poll::Ready(step));
         }
-        let led_elsewhere = self.led_elsewhere.iter().map(|(partition, _)| *partition).collect();
-        self.wait = Wait::for_leaders(cx, led_elsewhere);
-        if self.wait.is_some() { Ok(Poll::Pending) } else { self.reply(cx) }
+        self.election = ElectionWait::for_leaders(cx, self.response.led_elsewhere());
+        if self.election.is_some() { Ok(Poll::Pending) } else { self.reply(cx) }
+    }
+
+    fn reply(&mut self, cx: &Context<'_>) -> Progress {
+        self.withdraw_stale_acknowledgements(cx);
+        self.response.finish(cx).map(Poll::Ready)
     }
 
     /// Takes back the acknowledgements that a replica has given by itself before the process stood still for long. The
     /// other brokers may have elected leaders without these records (rule R29).
     #[mutation(SendAnswerFromBeforeStall)]
-    fn withdraw_stale_answers(&mut self, cx: &Context<'_>) {
-        let directory = cx.directory;
-        for slot in self.slots.iter().filter(|slot| slot.append.acks == Acks::Leader) {
-            if directory.presence().has_outlasted_sessions(slot.sent, cx.now.instant)
-                && let Some(entry) = entry_of(&mut self.response, slot.response_index)
-                && entry.error_code == 0
-                && !directory
-                    .partition(&slot.append.partition)
-                    .is_some_and(|view| view.leader_epoch().is_some() && entry.base_offset < view.log.high_watermark())
+    fn withdraw_stale_acknowledgements(&mut self, cx: &Context<'_>) {
+        for SentBatch { sent_at, append, .. } in &self.sent {
+            if append.acks == Acks::Leader
+                && cx.directory.presence().has_outlasted_sessions(*sent_at, cx.now.instant)
+                && let Some(base_offset) = self.response.acknowledged(append.receipt.entry)
+                && !is_committed_here(cx, append.partition, base_offset)
             {
-                let result = PartitionResult::refused(ErrorCode::RequestTimedOut);
-                *entry = result.response(cx.version, entry.index, &mut self.named);
+                self.response.withdraw(cx.version, append.receipt.entry, ErrorCode::RequestTimedOut);
             }
         }
     }
 
-    fn reply(&mut self, cx: &Context<'_>) -> Progress {
-        self.withdraw_stale_answers(cx);
-        let mut leaders = Leaders::default();
-        for (partition, response_index) in std::mem::take(&mut self.led_elsewhere) {
-            if let Some(entry) = entry_of(&mut self.response, response_index) {
-                respond::add_leader(cx, partition, &mut leaders, entry);
-            }
-        }
-        respond::add_endpoints(cx, &leaders, &mut self.response);
-        cx.reply(&self.response).map(Poll::Ready)
-    }
-
-    /// Resumes the request after an awaited election ends or times out.
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Progress {
-        let goes_on = self.wait.as_mut().is_some_and(|wait| wait.goes_on(cx));
-        if goes_on { Ok(Poll::Pending) } else { self.reply(cx) }
-    }
-
-    /// Stores a partition's result at `response_index` in the response.
-    fn conclude(
-        &mut self,
-        cx: &mut Context<'_>,
-        Append { partition, id, .. }: Append,
-        response_index: ResponseIndex,
-        result: PartitionResult,
-    ) {
-        let result = result.at(partition);
-        id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, result.error()));
-        self.failed |= result.is_error();
-        self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
-        let response = result.response(cx.version, partition.partition, &mut self.named);
-        if let Some(entry) = entry_of(&mut self.response, response_index) {
-            *entry = response;
-        }
-        self.left -= 1;
-    }
-
+    /// Whether a batch has not gone to its replica yet. Later Produce requests must then wait, to keep the order.
     fn holds_records(&self) -> bool {
-        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.later.is_empty()
-    }
-
-    fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.left == 0 { self.finish(cx) } else { Ok(Poll::Pending) }
-    }
-
-    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
-        if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
-            return self.go_on(cx);
-        }
-        if self.validation_call.take_if(|call| *call == token).is_some() {
-            for decided in self.validation.answered(cx.client(), &cx.image(), &answer.routed()) {
-                self.decide(cx, decided);
-            }
-            self.validate(cx);
-            return self.finish_if_complete(cx);
-        }
-        if self.verifier.has_asked(token) {
-            let admission = self.verifier.answered(cx, token, answer.routed());
-            self.proceed(cx, admission);
-            return self.finish_if_complete(cx);
-        }
-        let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
-        let Some(&Slot { append, response_index, .. }) = slot else { return Ok(Poll::Pending) };
-        self.conclude(cx, append, response_index, PartitionResult::of(answer));
-        self.finish_if_complete(cx)
-    }
-
-    fn continued(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.step_bytes = 0;
-        cx.out.scan_cost = 0;
-        while self.step_bytes + cx.out.scan_cost < STEP_BYTES
-            && let Some((append, response_index, check, size)) = self.later.pop_front()
-        {
-            self.check_now(cx, append, response_index, check, size);
-        }
-        self.check_next(cx);
-        cx.out.continues = !self.later.is_empty();
-        self.finish_if_complete(cx)
-    }
-
-    fn checked(&mut self, cx: &mut Context<'_>, checked: Result<ValidBatches, BatchError>) -> Progress {
-        let Some((append, response_index)) = self.checking.take() else { return Ok(Poll::Pending) };
-        self.check_next(cx);
-        let image = cx.directory.image();
-        if let Ok(batches) = &checked
-            && let Some(policy) = Policy::of_partition(&image, append.partition)
-            && let Err(refusal) = policy.admit_corrected(cx.client(), append.partition, batches.header())
-        {
-            self.conclude(cx, append, response_index, refusal.into());
-            return self.finish_if_complete(cx);
-        }
-        match checked {
-            Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
-            Err(error) => {
-                let result = invalid(cx, append.partition, &error);
-                self.conclude(cx, append, response_index, result);
-            }
-        }
-        self.finish_if_complete(cx)
-    }
-
-    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.wait.is_some() {
-            return self.go_on(cx);
-        }
-        self.recheck = cx.now.instant.after(RECHECK);
-        Ok(if self.withdraw_revoked(cx) { Poll::Ready(Step::Close(REVOKED)) } else { Poll::Pending })
+        self.checks.is_waiting() || self.validation.is_waiting() || self.verifier.is_waiting()
     }
 }
 
-fn invalid(cx: &Context<'_>, partition: TopicPartition, error: &BatchError) -> PartitionResult {
-    let image = cx.directory.image();
-    Policy::of_partition(&image, partition).map_or_else(|| error.into(), |policy| policy.explain(error)).into()
-}
-
-fn entry_of(response: &mut ProduceResponse, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
-    let (topic, partition) = response_index;
-    response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
+/// Whether this broker leads `partition`, and its high watermark has passed `offset`.
+fn is_committed_here(cx: &Context<'_>, partition: TopicPartition, offset: Offset) -> bool {
+    let view = cx.directory.partition(&partition);
+    view.is_some_and(|view| view.leader_epoch().is_some() && offset < view.log.high_watermark())
 }
 
 impl Waiting for PendingProduce {
     fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
+        if let Some(election) = &mut self.election {
+            let is_over = election.is_woken_by(&event) && !election.goes_on(cx);
+            return if is_over { self.reply(cx) } else { Ok(Poll::Pending) };
+        }
         match event {
-            Event::Answer { token, answer } => self.answered(cx, token, answer),
-            Event::Expired => self.expired(cx),
-            Event::Checked(checked) => self.checked(cx, checked),
             Event::Continued => self.continued(cx),
-            _ => Ok(Poll::Pending),
+            Event::Checked(checked) => self.checked_by_worker(cx, checked),
+            Event::Answer { token, answer } => self.answered(cx, token, answer),
+            Event::Expired => return Ok(self.recheck_permissions(cx)),
+            Event::Advanced(_) | Event::Warmed(_) | Event::Downloaded => return Ok(Poll::Pending),
+        }
+        self.finish_if_complete(cx)
+    }
+
+    fn deadline(&self) -> Instant {
+        match &self.election {
+            Some(election) => election.deadline(),
+            None => self.recheck_at.unwrap_or(Instant::NEVER),
+        }
+    }
+
+    fn overlap(&self) -> Overlap {
+        match self.election {
+            Some(_) => Overlap::All,
+            None if self.holds_records() => Overlap::None,
+            None => Overlap::Produces,
         }
     }
 
@@ -440,31 +399,22 @@ impl Waiting for PendingProduce {
         self.memory
     }
 
-    /// A lock that went to a closed connection would be held for nobody until its lease ends.
-    fn abandon(&mut self, cx: &mut Context<'_>) {
-        let waiting = self.slots.iter().filter(|slot| slot.may_wait);
-        cx.out.cancelled.extend(waiting.map(|slot| (slot.token, slot.append.partition)));
-    }
-
     fn revocable_calls(&self) -> Option<Vec<(u64, TopicPartition)>> {
-        let held = self.slots.iter().filter(|slot| slot.may_wait || slot.append.awaits_election);
-        (self.recheck != Instant::NEVER || self.holds_records())
-            .then(|| held.map(|slot| (slot.token, slot.append.partition)).collect())
-    }
-
-    fn overlap(&self) -> Overlap {
-        match self.wait {
-            Some(_) => Overlap::All,
-            None if self.holds_records() => Overlap::None,
-            None => Overlap::Produces,
+        if self.recheck_at.is_none() && !self.holds_records() {
+            return None;
         }
+        let waiting = self.sent.iter().filter(|batch| batch.may_wait || batch.append.awaits_election);
+        Some(waiting.map(SentBatch::call).collect())
     }
 
     fn hurry(&mut self, now: Instant) {
-        self.wait.iter_mut().for_each(|wait| wait.hurry(now));
+        if let Some(election) = &mut self.election {
+            election.hurry(now);
+        }
     }
 
-    fn deadline(&self) -> Instant {
-        self.wait.as_ref().map_or(self.recheck, Wait::deadline)
+    /// A batch that waits for its turn must not get it when its client is gone, or others would wait for nobody.
+    fn abandon(&mut self, cx: &mut Context<'_>) {
+        cx.out.cancelled.extend(self.sent.iter().filter(|batch| batch.may_wait).map(SentBatch::call));
     }
 }
