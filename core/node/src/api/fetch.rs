@@ -19,9 +19,17 @@
 //!
 //! A fetch in a session reads only the partitions that had records or an error in the last fetch, have not been in a
 //! response yet, or have notified the connection of a change.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `open.rs` | applies the request to its session, and lists the partitions to read |
+//! | `waiting.rs` | reads them, and decides whether to wait for more |
+//! | `read.rs`, `reading.rs` | the read of one partition, and its result |
+//! | `respond.rs` | builds the response, and notes in the session what it has sent |
 
 mod open;
 mod read;
+mod reading;
 mod respond;
 mod waiting;
 
@@ -30,11 +38,10 @@ use kafka_protocol::messages::{ApiKey, FetchRequest};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use self::open::{OpenedFetch, Target};
-use self::read::Outcome;
+use self::open::Target;
+use self::reading::Reading;
 use self::waiting::PendingFetch;
 use super::access::Resource;
-use super::step::STEP_BYTES;
 use super::{Api, Context, Step};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
 use crate::wire::{self, WireError};
@@ -65,12 +72,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return answer_over_quota(cx, request);
     };
     request.max_bytes = request.max_bytes.min(i32::try_from(allowed).unwrap_or(i32::MAX));
-    let opened = match open::open(cx, &request) {
-        Ok(opened) => opened,
-        Err(error) => return Ok(Step::Reply(respond::refusal(cx, error)?)),
-    };
-    let mut fetching = PendingFetch::new(cx, &request, opened);
-    Ok(Step::first(fetching.read_on(cx, STEP_BYTES)?, fetching))
+    match open::open(cx, &request) {
+        Ok(opened) => PendingFetch::begin(cx, &request, opened),
+        Err(error) => respond::refusal(cx, error),
+    }
 }
 
 /// Answers a client that is over its quota, without any partition. The request's changes to its session still apply.
@@ -80,14 +85,13 @@ fn answer_over_quota(cx: &mut Context<'_>, mut request: FetchRequest) -> Result<
     if request.session_epoch == INITIAL_EPOCH {
         request.session_epoch = FINAL_EPOCH;
     }
-    let frame = match open::open(cx, &request) {
+    match open::open(cx, &request) {
         Ok(opened) => {
-            let session = if opened.session.is_some() { request.session_id } else { NO_SESSION };
-            respond::response(cx, session, std::iter::empty(), false)
+            let session_id = if opened.session.is_some() { request.session_id } else { NO_SESSION };
+            respond::with_partitions(cx, session_id, std::iter::empty(), false)
         }
         Err(error) => respond::refusal(cx, error),
-    };
-    frame.map(Step::Reply)
+    }
 }
 
 /// Whether the fetch comes from an Apache Kafka follower, which is the only sender of a non-negative replica id.
@@ -102,8 +106,7 @@ fn is_follower(request: &FetchRequest, version: i16) -> bool {
 fn refuse_follower(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Step, WireError> {
     let is_broker = cx.may(Operation::ClusterAction, Resource::Cluster);
     let error = if is_broker { ErrorCode::InvalidRequest } else { ErrorCode::TopicAuthorizationFailed };
+    let refused = Reading::refused(None, error);
     let targets = Target::of_request(request, cx.version);
-    let outcomes = targets.iter().map(|_| Outcome::failed(None, error)).collect::<Vec<_>>();
-    let answers = targets.iter().zip(&outcomes).map(|(target, outcome)| (&target.key, outcome));
-    Ok(Step::Reply(respond::response(cx, NO_SESSION, answers, false)?))
+    respond::with_partitions(cx, NO_SESSION, targets.iter().map(|target| (target, &refused)), false)
 }

@@ -219,13 +219,13 @@ impl FetchSession {
 
     /// Remembers the high watermark and log start offset that this response sends for `slot`. Returns true if they
     /// differ from those sent last, or if none were sent yet.
-    pub(crate) fn tell(&mut self, slot: SlotId, sent: SentOffsets) -> bool {
+    pub(crate) fn note_sent(&mut self, slot: SlotId, sent: SentOffsets) -> bool {
         self.slots.get_mut(&slot).is_some_and(|known| known.sent.replace(sent) != Some(sent))
     }
 
     /// Takes a slot out of the pending queue, so that fetches skip it. Used for a partition that is fully read and
     /// watched; the slot becomes pending again when the watch fires.
-    pub(crate) fn rest(&mut self, slot: SlotId) {
+    pub(crate) fn set_idle(&mut self, slot: SlotId) {
         if let Some(turn) = self.slots.get_mut(&slot).and_then(|known| known.turn.take()) {
             self.pending.remove(&turn);
         }
@@ -234,7 +234,7 @@ impl FetchSession {
     /// Moves a slot whose partition just returned records to the back of the pending queue, so that the next fetch
     /// reads the other partitions first.
     pub(crate) fn rotate(&mut self, slot: SlotId) {
-        self.rest(slot);
+        self.set_idle(slot);
         self.set_pending(slot);
     }
 
@@ -282,7 +282,7 @@ mod tests {
         let mut session = session(3);
         for slot in 0..3 {
             session.resolve(slot, tp(i32::try_from(slot).expect("small")));
-            session.rest(slot);
+            session.set_idle(slot);
         }
         assert!(pending(&session).is_empty());
         assert_eq!(session.fired(&tp(2)), Some(2));
@@ -314,8 +314,8 @@ mod tests {
     #[test]
     fn all_partitions_are_pending_for_another_connection() {
         let mut session = session(2);
-        session.rest(0);
-        session.rest(1);
+        session.set_idle(0);
+        session.set_idle(1);
         session.take_over(ConnectionId(2));
         assert_eq!(pending(&session), [0, 1]);
     }
@@ -324,8 +324,8 @@ mod tests {
     fn the_client_receives_unchanged_offsets_once() {
         let mut session = session(1);
         let sent = SentOffsets { high_watermark: 4, log_start: 0 };
-        assert!(session.tell(0, sent));
-        assert!(!session.tell(0, sent));
-        assert!(session.tell(0, SentOffsets { high_watermark: 5, log_start: 0 }));
+        assert!(session.note_sent(0, sent));
+        assert!(!session.note_sent(0, sent));
+        assert!(session.note_sent(0, SentOffsets { high_watermark: 5, log_start: 0 }));
     }
 }

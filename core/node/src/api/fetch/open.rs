@@ -39,7 +39,7 @@ pub(super) struct InSession {
 pub(super) struct OpenedFetch {
     pub(super) session: Option<InSession>,
     /// Whether the response has every partition, not only changed ones.
-    pub(super) full: bool,
+    pub(super) is_full: bool,
     pub(super) targets: Vec<Target>,
 }
 
@@ -75,18 +75,18 @@ fn topic_key(version: i16, name: &str, id: uuid::Uuid) -> TopicKey {
 pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<OpenedFetch, ErrorCode> {
     let named = Target::of_request(request, cx.version);
     // A session keeps its topic names in memory, so a name longer than any valid topic name must not enter a session.
-    let is_too_long = request.topics.iter().any(|topic| topic.topic.len() > MAX_NAME_LEN);
+    let has_long_name = request.topics.iter().any(|topic| topic.topic.len() > MAX_NAME_LEN);
     match request.session_epoch {
-        _ if cx.version < SESSION_FROM => Ok(outside(cx, named)),
-        INITIAL_EPOCH if is_too_long => Ok(outside(cx, named)),
+        _ if cx.version < SESSION_FROM => Ok(sessionless(cx, named)),
+        INITIAL_EPOCH if has_long_name => Ok(sessionless(cx, named)),
         INITIAL_EPOCH | FINAL_EPOCH => {
             if request.session_id != NO_SESSION && own_session(cx, request.session_id).is_some() {
                 cx.shared.fetch_sessions.remove(request.session_id);
             }
-            Ok(if request.session_epoch == INITIAL_EPOCH { first(cx, named) } else { outside(cx, named) })
+            Ok(if request.session_epoch == INITIAL_EPOCH { new_session(cx, named) } else { sessionless(cx, named) })
         }
-        _ if is_too_long => Err(ErrorCode::InvalidTopicException),
-        _ => further(cx, request, named),
+        _ if has_long_name => Err(ErrorCode::InvalidTopicException),
+        _ => incremental(cx, request, named),
     }
 }
 
@@ -98,23 +98,21 @@ fn own_session(cx: &Context<'_>, id: i32) -> Option<SharedSession> {
 }
 
 /// Opens a fetch outside a session.
-fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
-    belong_to(cx, NO_SESSION);
+fn sessionless(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
+    assign_watches(cx, NO_SESSION);
     cx.connection.watches.take_fired();
-    OpenedFetch { session: None, full: true, targets }
+    OpenedFetch { session: None, is_full: true, targets }
 }
 
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
-fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
-    let id = cx.connection.id;
-    let by_id = cx.version >= TOPIC_ID_FROM;
+fn new_session(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
+    let uses_topic_ids = cx.version >= TOPIC_ID_FROM;
     let owner = cx.connection.owner(&cx.image());
-    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, id, cx.viewer(), &owner, targets.len())
-    else {
-        return outside(cx, targets);
-    };
+    let sessions = &cx.shared.fetch_sessions;
+    let created = sessions.create(cx.now.instant, uses_topic_ids, cx.connection.id, cx.viewer(), &owner, targets.len());
+    let Some(session) = created else { return sessionless(cx, targets) };
     let mut locked = session.lock();
-    belong_to(cx, locked.id());
+    assign_watches(cx, locked.id());
     follow_acls(cx, &mut locked);
     for target in targets {
         locked.want(target.key, target.wanted);
@@ -122,13 +120,12 @@ fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
     let targets = pending(&locked);
     let next_epoch = locked.epoch();
     drop(locked);
-    OpenedFetch { session: Some(InSession { session, next_epoch }), full: true, targets }
+    OpenedFetch { session: Some(InSession { session, next_epoch }), is_full: true, targets }
 }
 
 /// Opens an incremental fetch: applies the request's changes to the session, and returns the session's partitions that
 /// need to be read.
-fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<OpenedFetch, ErrorCode> {
-    let shared = Arc::clone(cx.shared);
+fn incremental(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<OpenedFetch, ErrorCode> {
     let session = own_session(cx, request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
     let mut locked = session.lock();
     if locked.epoch() != request.session_epoch {
@@ -138,10 +135,11 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
         return Err(ErrorCode::FetchSessionTopicIdError);
     }
     if locked.owner() != cx.connection.id || cx.connection.watches.session() != locked.id() {
-        belong_to(cx, locked.id());
+        assign_watches(cx, locked.id());
         locked.take_over(cx.connection.id);
     }
     follow_acls(cx, &mut locked);
+    // An injected error must reach idle partitions too.
     if cx.connection.injected.is_some() {
         locked.set_all_pending();
     }
@@ -161,17 +159,17 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
         }
     }
     if locked.len() == 0 {
-        shared.fetch_sessions.remove(locked.id());
-        return Ok(outside(cx, Vec::new()));
+        cx.shared.fetch_sessions.remove(locked.id());
+        return Ok(sessionless(cx, Vec::new()));
     }
-    if !shared.fetch_sessions.touch(locked.id(), cx.now.instant, locked.len()) {
+    if !cx.shared.fetch_sessions.touch(locked.id(), cx.now.instant, locked.len()) {
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
     locked.advance_epoch();
     let targets = pending(&locked);
     let next_epoch = locked.epoch();
     drop(locked);
-    Ok(OpenedFetch { session: Some(InSession { session, next_epoch }), full: false, targets })
+    Ok(OpenedFetch { session: Some(InSession { session, next_epoch }), is_full: false, targets })
 }
 
 /// Makes the fetch read all partitions of its session if the metadata have changed. A fetch skips idle partitions, so
@@ -190,7 +188,7 @@ fn pending(session: &FetchSession) -> Vec<Target> {
 
 /// Records that the connection's high watermark watches now belong to the fetch session with the id `session`. If they
 /// belonged to a different session, cancels them.
-fn belong_to(cx: &mut Context<'_>, session: i32) {
+fn assign_watches(cx: &mut Context<'_>, session: i32) {
     if cx.connection.watches.session() != session {
         let cancelled = cx.connection.watches.assign(session);
         cx.out.cancelled.extend(cancelled);

@@ -1,63 +1,22 @@
 //! Reads one partition for a fetch.
 
-use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
-use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
+use millrace_storage::ReadError;
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
-use super::Target;
+use super::open::Target;
+use super::reading::{Bounds, EpochEnd, PartitionRead, Reading, Records, Rest};
 use crate::api::{Context, lookup};
-use crate::fetch_session::TopicKey;
+use crate::fetch_session::{FetchPosition, TopicKey};
 use crate::policy::{Policy, Readable};
-use crate::remote::{BothTiers, RemoteReadError};
+use crate::remote::RemoteReadError;
 
 /// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
 /// thread.
 const MAX_COLD: usize = 8;
-
-/// The result for one partition.
-#[derive(Debug)]
-pub(super) struct Outcome {
-    /// The partition; `None` if the fetch failed before the topic was resolved.
-    pub(super) partition: Option<TopicPartition>,
-    pub(super) error: ErrorCode,
-    pub(super) high_watermark: Offset,
-    /// The last stable offset, or -1 if it is unknown.
-    pub(super) last_stable: Offset,
-    pub(super) log_start: Offset,
-    /// The high watermark at the time of the read. A waiting fetch wakes when the high watermark passes this value. The
-    /// field `high_watermark` cannot serve that purpose, because it is -1 after an error.
-    pub(super) seen: Offset,
-    pub(super) records: Bytes,
-    /// The number of offsets that `records` cover, from the fetch offset on.
-    pub(super) offsets: i64,
-    /// For a `read_committed` consumer: the aborted transactions that have batches in `records`.
-    pub(super) aborted: Vec<AbortedTransaction>,
-    /// Whether the fetch offset is at the readable end of the log. `records` can also be empty for another reason: the
-    /// fetch has reached its size limit.
-    pub(super) caught_up: bool,
-    /// Whether the consumer is behind: the log has more records after `records`, or `records` did not come from the
-    /// newest segment.
-    pub(super) has_more: bool,
-    /// Set if the records are not in the page cache: the job that loads them. `records` is empty in that case.
-    pub(super) cold: Option<WarmJob>,
-    /// Whether the records are in the store, and have not arrived yet.
-    pub(super) awaits_store: bool,
-    /// Whether the error passes by itself.
-    is_early: bool,
-    /// In a scheduled topic, the time at which the batch after `records` is due.
-    pub(super) due: Option<Timestamp>,
-    /// The replica that the consumer should read from instead (KIP-392).
-    pub(super) preferred: Option<BrokerId>,
-    /// Set if the consumer's position diverges from this replica's log: the last leader epoch that both share, and that
-    /// epoch's end offset (KIP-320).
-    pub(super) diverging: Option<(LeaderEpoch, Offset)>,
-    /// The leader epoch that the client knows.
-    pub(super) known_epoch: LeaderEpoch,
-}
 
 /// The properties of a fetch that apply to every partition.
 #[derive(Debug, Clone)]
@@ -65,7 +24,7 @@ pub(super) struct Consumer {
     /// Whether the consumer's isolation level is `READ_COMMITTED`.
     pub(super) committed_only: bool,
     /// Whether the consumer may read from a follower (KIP-392).
-    pub(super) any_replica: bool,
+    pub(super) may_use_follower: bool,
     /// Whether it copies the log, instead of processing its records.
     pub(super) copies: bool,
     /// The consumer's rack; empty when the request has none.
@@ -76,71 +35,19 @@ pub(super) struct Consumer {
 #[derive(Debug)]
 pub(super) struct Budget {
     /// The bytes remaining under the request's size limit.
-    pub(super) left: usize,
+    pub(super) bytes_left: usize,
     /// Whether the response has no batch yet. If so, the next batch is returned even if it exceeds the size limit, so
     /// that the consumer always makes progress (KIP-74).
     pub(super) at_least_one: bool,
     /// The number of ranges found so far that are not in the page cache.
-    pub(super) cold: usize,
+    pub(super) cold_ranges: usize,
 }
 
-impl Outcome {
-    /// The bytes that count against the response's limit. Thousands of aborted transactions can overlap one small
-    /// batch, so they count too, at 17 bytes each.
-    pub(super) fn size(&self) -> usize {
-        self.records.len() + 17 * self.aborted.len()
-    }
-
-    pub(super) fn failed(partition: Option<TopicPartition>, error: ErrorCode) -> Self {
-        Self {
-            partition,
-            error,
-            high_watermark: -1,
-            last_stable: -1,
-            log_start: -1,
-            seen: -1,
-            records: Bytes::new(),
-            offsets: 0,
-            aborted: Vec::new(),
-            caught_up: false,
-            has_more: false,
-            cold: None,
-            awaits_store: false,
-            is_early: false,
-            due: None,
-            preferred: None,
-            diverging: None,
-            known_epoch: -1,
-        }
-    }
-
-    /// Returns a successful outcome with the partition's current offsets and no records.
-    fn of(view: &PartitionView) -> Self {
-        Self {
-            high_watermark: view.log.high_watermark(),
-            last_stable: view.log.known_last_stable_offset().unwrap_or(-1),
-            log_start: view.log.log_start(),
-            seen: view.log.high_watermark(),
-            ..Self::failed(Some(view.partition), ErrorCode::None)
-        }
-    }
-
-    /// The log start offset at the time of the read, unless the read has failed.
-    pub(super) fn seen_start(&self) -> Option<Offset> {
-        (self.log_start >= 0).then_some(self.log_start)
-    }
-
-    /// Whether there is nothing to return yet: no records, and no final result such as a redirect.
-    pub(super) fn is_idle(&self) -> bool {
-        self.records.is_empty() && !self.is_final()
-    }
-
-    /// Whether the result is final, so the fetch need not wait. A storage error is not final: the records may be
-    /// repaired during the wait, and an immediate error would only make the client retry at once. The same holds
-    /// for records that the topic's policy expects later.
-    pub(super) fn is_final(&self) -> bool {
-        let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError) && !self.is_early;
-        is_error || self.preferred.is_some() || self.diverging.is_some()
+impl Budget {
+    fn spend(&mut self, records: &Records) {
+        self.bytes_left = self.bytes_left.saturating_sub(records.size());
+        self.at_least_one &= records.size() == 0;
+        self.cold_ranges += usize::from(records.cold.is_some());
     }
 }
 
@@ -153,192 +60,202 @@ pub(super) fn read(
     target: &Target,
     consumer: &Consumer,
     budget: &mut Budget,
-) -> Outcome {
+) -> Reading {
     let topic = match &target.key.topic {
         TopicKey::Name(name) => cx.topic_for(Operation::Read, image, name),
         TopicKey::Id(id) => cx.topic_by_id_for(Operation::Read, image, *id),
     };
     let topic = match topic {
         Ok(topic) => topic,
-        Err(error) => return Outcome::failed(None, error),
+        Err(error) => return Reading::refused(None, error),
     };
-    let partition = TopicPartition::new(topic.id, target.key.partition);
+    let partition = Some(TopicPartition::new(topic.id, target.key.partition));
     let view = match lookup::hosted(cx.directory, topic, target.key.partition) {
         Ok(view) => view,
-        Err(error) => return Outcome::failed(Some(partition), error),
+        Err(error) => return Reading::refused(partition, error),
     };
-    let known_epoch = target.wanted.leader_epoch;
     let seen = view.log.high_watermark();
-    let policy = Policy::new(image, topic);
-    let readable = policy.readable(cx.client(), consumer.copies);
-    let found = match serves(cx, &view, known_epoch, consumer) {
-        Err(error) => Err(error),
-        Ok(()) if readable == Readable::NotYet => {
-            Ok(Outcome { is_early: true, seen, ..Outcome::failed(Some(partition), ErrorCode::OffsetNotAvailable) })
+    let reader = Reader { image, policy: Policy::new(image, topic), view: &view, wanted: target.wanted, consumer };
+    let found = match reader.read(cx, seen, budget) {
+        Ok(found) => found,
+        Err(error) => PartitionRead::failed(error, seen, target.wanted.leader_epoch),
+    };
+    Reading { partition, found }
+}
+
+/// One consumer's read of this broker's replica of a partition.
+struct Reader<'a> {
+    image: &'a Image,
+    policy: Policy<'a>,
+    view: &'a PartitionView,
+    wanted: FetchPosition,
+    consumer: &'a Consumer,
+}
+
+impl Reader<'_> {
+    fn read(&self, cx: &mut Context<'_>, seen: Offset, budget: &mut Budget) -> Result<PartitionRead, ErrorCode> {
+        lookup::known(self.view, self.wanted.leader_epoch)?;
+        if !self.may_serve(cx) {
+            return Err(ErrorCode::NotLeaderOrFollower);
         }
-        Ok(()) => match nearer(cx, image, &view, target, consumer) {
-            // Only the leader is sure to know where a foreign epoch ends.
-            Some(broker) if !policy.is_foreign(target.wanted.last_epoch) => {
-                Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) })
-            }
-            _ => slice(cx.tiers(&view), policy, target, consumer.committed_only, readable, budget),
-        },
-    };
-    let failed = |error| Outcome { seen, ..Outcome::failed(Some(partition), error) };
-    Outcome { known_epoch, ..found.unwrap_or_else(failed) }
-}
+        let readable = self.policy.readable(cx.client(), self.consumer.copies);
+        if readable == Readable::NotYet {
+            return Ok(PartitionRead::Wait { seen, on_timeout: ErrorCode::OffsetNotAvailable });
+        }
+        if let Some(follower) = self.nearer_follower(cx) {
+            return Ok(PartitionRead::Redirect { bounds: Bounds::of(self.view), to: follower });
+        }
+        if let Some(last_shared) = self.divergence()? {
+            return Ok(PartitionRead::Diverged { bounds: Bounds::of(self.view), last_shared });
+        }
+        self.read_log(cx, readable, budget)
+    }
 
-/// Checks that this replica may serve the consumer.
-///
-/// A leader always may. A follower may only if the consumer supports follower reads and the leader is reachable. A
-/// follower without a leader gets no new records, so the consumer would wait forever.
-fn serves(
-    cx: &Context<'_>,
-    view: &PartitionView,
-    known_epoch: LeaderEpoch,
-    consumer: &Consumer,
-) -> Result<(), ErrorCode> {
-    lookup::known(view, known_epoch)?;
-    let follows = || view.leader().is_some_and(|(leader, _)| cx.directory.is_reachable(leader));
-    let serves = view.leader_epoch().is_some() || (consumer.any_replica && follows());
-    if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
-}
+    /// A leader always may. A follower may only if the consumer supports follower reads and the leader is reachable. A
+    /// follower without a leader gets no new records, so the consumer would wait forever.
+    fn may_serve(&self, cx: &Context<'_>) -> bool {
+        let reaches_leader = || self.view.leader().is_some_and(|(leader, _)| cx.directory.is_reachable(leader));
+        self.is_leader() || (self.consumer.may_use_follower && reaches_leader())
+    }
 
-/// Returns the preferred read replica for a consumer outside the leader's rack: a reachable in-sync follower in the
-/// consumer's rack. Such a follower has all records below the high watermark. If several qualify, a topic's partitions
-/// are spread across them.
-fn nearer(
-    cx: &Context<'_>,
-    image: &Image,
-    view: &PartitionView,
-    target: &Target,
-    consumer: &Consumer,
-) -> Option<BrokerId> {
-    let is_asked_for = cx.settings.rack_aware_reads && consumer.any_replica && !consumer.rack.is_empty();
-    let is_readable = (view.log.log_start()..=view.log.high_watermark()).contains(&target.wanted.offset);
-    if !is_asked_for || !is_readable || view.leader_epoch().is_none() {
-        return None;
+    /// Returns the preferred read replica for a consumer outside the leader's rack: a reachable in-sync follower in the
+    /// consumer's rack. Such a follower has all records below the high watermark. If several qualify, a topic's
+    /// partitions are spread across them.
+    fn nearer_follower(&self, cx: &Context<'_>) -> Option<BrokerId> {
+        let Self { image, policy, view, wanted, consumer } = self;
+        if !cx.settings.rack_aware_reads || !consumer.may_use_follower || consumer.rack.is_empty() {
+            return None;
+        }
+        let is_in_log = (view.log.log_start()..=view.log.high_watermark()).contains(&wanted.offset);
+        // Only the leader is sure to know where a foreign epoch ends.
+        if !self.is_leader() || !is_in_log || policy.is_foreign(wanted.last_epoch) {
+            return None;
+        }
+        let listener = &cx.connection.origin.listener;
+        let is_in_rack = |id: BrokerId| {
+            image.broker(id).is_some_and(|broker| {
+                broker.rack.as_deref() == Some(&*consumer.rack) && broker.endpoint(listener).is_some()
+            })
+        };
+        if is_in_rack(cx.settings.broker_id) {
+            return None;
+        }
+        let in_sync = view.in_sync_brokers();
+        let near: Vec<BrokerId> =
+            in_sync.iter().copied().filter(|id| is_in_rack(*id) && cx.directory.is_reachable(*id)).collect();
+        let number = usize::try_from(view.partition.partition).unwrap_or(0);
+        near.get(number.checked_rem(near.len())?).copied()
     }
-    let listener = &cx.connection.origin.listener;
-    let in_rack = |id: BrokerId| {
-        let broker = image.broker(id).filter(|broker| broker.rack.as_deref() == Some(&*consumer.rack));
-        broker.is_some_and(|broker| broker.endpoint(listener).is_some())
-    };
-    if in_rack(cx.settings.broker_id) {
-        return None;
-    }
-    let in_sync = view.in_sync_brokers();
-    let near: Vec<BrokerId> =
-        in_sync.iter().copied().filter(|id| in_rack(*id) && cx.directory.is_reachable(*id)).collect();
-    let turn = usize::try_from(target.key.partition).unwrap_or(0);
-    near.get(turn.checked_rem(near.len())?).copied()
-}
 
-/// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so, returns
-/// the last epoch that both share and its end offset.
-fn diverging(
-    policy: Policy<'_>,
-    view: &PartitionView,
-    target: &Target,
-) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let last = target.wanted.last_epoch;
-    let from = target.wanted.offset;
-    if last < 0 {
-        return Ok(None);
+    /// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so,
+    /// returns the last epoch that both share.
+    fn divergence(&self) -> Result<Option<EpochEnd>, ErrorCode> {
+        let FetchPosition { offset, last_epoch, .. } = self.wanted;
+        if last_epoch < 0 {
+            return Ok(None);
+        }
+        let (epoch, end) = match self.policy.foreign_end(self.view, last_epoch)? {
+            Some(end) => (last_epoch, end),
+            None => self.view.log.epoch_end_offset(last_epoch),
+        };
+        if epoch < 0 || end < 0 || offset < self.view.log.log_start() {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if epoch >= last_epoch && end >= offset {
+            return Ok(None);
+        }
+        // The consumer would take the records that corruption hides for a truncation, and rewind.
+        if self.view.hides(end) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok(Some(EpochEnd { epoch, end }))
     }
-    let (epoch, end) =
-        policy.foreign_end(view, last)?.map_or_else(|| view.log.epoch_end_offset(last), |end| (last, end));
-    if epoch < 0 || end < 0 || from < view.log.log_start() {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
-    let parts = epoch < last || end < from;
-    if parts && view.hides(end) { Err(ErrorCode::KafkaStorageError) } else { Ok(parts.then_some((epoch, end))) }
-}
 
-/// Reads the records of `target`.
-fn slice(
-    mut tiers: BothTiers<'_>,
-    policy: Policy<'_>,
-    target: &Target,
-    committed_only: bool,
-    shown: Readable,
-    budget: &mut Budget,
-) -> Result<Outcome, ErrorCode> {
-    let view = tiers.view;
-    if let Some(parts) = diverging(policy, view, target)? {
-        return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
-    }
-    let log = &view.log;
-    let known_stable = log.known_last_stable_offset();
-    let high_watermark = log.high_watermark();
-    // A truncation may come between the two reads, but a response must not have the offsets in the wrong order.
-    let last_stable = known_stable.unwrap_or_else(|| log.last_stable_offset()).min(high_watermark);
-    let end = if committed_only { last_stable } else { high_watermark };
-    let from = target.wanted.offset;
-    let log_start = log.log_start();
-    let readable = view.readable_end();
-    if (readable..Offset::MAX).contains(&from) && (from != end || view.hides(from)) {
-        return Err(ErrorCode::KafkaStorageError);
-    }
-    if from > log.log_end().max(end) && view.leader_epoch().is_none() {
-        // The fetch offset is beyond this follower's log end. The follower may only be lagging, so the client should
-        // retry.
-        return Err(ErrorCode::OffsetNotAvailable);
-    }
-    if from > log.log_end().max(end) && policy.follows_another_log(view) {
-        let outcome = Outcome::failed(Some(view.partition), ErrorCode::OffsetNotAvailable);
-        return Ok(Outcome { is_early: true, seen: high_watermark, ..outcome });
-    }
-    if from < log_start || from > log.log_end().max(end) {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
-    let mut outcome = Outcome {
-        high_watermark,
-        last_stable: known_stable.map_or(-1, |_| last_stable),
-        log_start,
-        seen: high_watermark,
-        caught_up: from >= end,
-        has_more: from < end,
-        ..Outcome::failed(Some(view.partition), ErrorCode::None)
-    };
-    let max_bytes = target.wanted.max_bytes.min(budget.left);
-    let spent = max_bytes == 0 && !budget.at_least_one;
-    // The download for a remote partition begins even if this response has no room for it (rule B11).
-    if from < end && ((!spent && budget.cold < MAX_COLD) || from < log.local_start()) {
-        let read = tiers.read_for_consumer(from, end.min(readable), max_bytes, budget.at_least_one, committed_only);
+    /// Reads the batches from the fetch offset on, as far as the consumer may see them and the `budget` allows.
+    fn read_log(
+        &self,
+        cx: &mut Context<'_>,
+        readable: Readable,
+        budget: &mut Budget,
+    ) -> Result<PartitionRead, ErrorCode> {
+        let log = &self.view.log;
+        let from = self.wanted.offset;
+        let (bounds, end) = self.bounds_and_end();
+        let intact_end = self.view.readable_end();
+        if (intact_end..Offset::MAX).contains(&from) && (from != end || self.view.hides(from)) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if from > log.log_end().max(end) {
+            return self.beyond_log_end(bounds);
+        }
+        if from < bounds.log_start {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if from >= end {
+            return Ok(PartitionRead::Records(Records::none(bounds, Rest::CaughtUp)));
+        }
+        let max_bytes = self.wanted.max_bytes.min(budget.bytes_left);
+        let has_room = (max_bytes > 0 || budget.at_least_one) && budget.cold_ranges < MAX_COLD;
+        // The download for a remote partition begins even if this response has no room for it (rule B11).
+        if !has_room && from >= log.local_start() {
+            return Ok(PartitionRead::Records(Records::none(bounds, Rest::More)));
+        }
+
+        let upto = end.min(intact_end);
+        let committed_only = self.consumer.committed_only;
+        let read = cx.tiers(self.view).read_for_consumer(from, upto, max_bytes, budget.at_least_one, committed_only);
         let (slice, aborted) = match read {
             Ok(read) => read,
-            Err(RemoteReadError::Failed(error)) => return Err(read_error(view, &error)),
             Err(RemoteReadError::Remote { has_failed }) => {
-                let error = if has_failed { ErrorCode::KafkaStorageError } else { ErrorCode::None };
-                return Ok(Outcome { error, awaits_store: true, ..outcome });
+                return Ok(PartitionRead::Downloading { bounds, has_failed });
             }
+            Err(RemoteReadError::Failed(error)) => return Err(self.report(&error)),
         };
-        let mut slice = log.without_empty_runs(slice, end.min(readable));
-        outcome.due = shown.withhold(&mut slice, &aborted);
-        outcome.has_more = outcome.due.is_none() && (slice.is_older || slice.next < end.min(readable));
-        outcome.offsets = slice.next.saturating_sub(slice.first.max(from));
-        outcome.records = slice.bytes;
-        outcome.aborted = aborted;
-        outcome.cold = slice.cold;
-        budget.take(outcome.size(), outcome.cold.is_some());
+        let mut slice = log.without_empty_runs(slice, upto);
+        let rest = match readable.withhold(&mut slice, &aborted) {
+            Some(until) => Rest::Withheld(until),
+            None if slice.is_older || slice.next < upto => Rest::More,
+            None => Rest::Nothing,
+        };
+        let offsets = slice.next.saturating_sub(slice.first.max(from));
+        let records = Records { bounds, batches: slice.bytes, offsets, aborted, rest, cold: slice.cold };
+        budget.spend(&records);
+        Ok(PartitionRead::Records(records))
     }
-    Ok(outcome)
-}
 
-impl Budget {
-    fn take(&mut self, bytes: usize, cold: bool) {
-        self.left = self.left.saturating_sub(bytes);
-        self.at_least_one &= bytes == 0;
-        self.cold += usize::from(cold);
+    /// Returns the offsets for the response, and the offset up to which the consumer may read.
+    fn bounds_and_end(&self) -> (Bounds, Offset) {
+        let log = &self.view.log;
+        let known_stable = log.known_last_stable_offset();
+        let high_watermark = log.high_watermark();
+        // A truncation may come between the two loads, but a response must not have the offsets in the wrong order.
+        let last_stable = known_stable.unwrap_or_else(|| log.last_stable_offset()).min(high_watermark);
+        let reported_stable = if known_stable.is_some() { last_stable } else { -1 };
+        let bounds = Bounds { log_start: log.log_start(), last_stable: reported_stable, high_watermark };
+        (bounds, if self.consumer.committed_only { last_stable } else { high_watermark })
     }
-}
 
-/// Returns the error code for a failed read, and logs disk errors. Corruption is not logged here, because it was logged
-/// when it was detected.
-fn read_error(view: &PartitionView, error: &ReadError) -> ErrorCode {
-    if let ReadError::Storage(error) = error {
-        tracing::error!(partition = %view.partition, %error, "cannot read a log segment for a fetch");
+    /// The result for a fetch offset that this log has not reached.
+    fn beyond_log_end(&self, bounds: Bounds) -> Result<PartitionRead, ErrorCode> {
+        if !self.is_leader() {
+            // The follower may only be lagging, so the client should retry.
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
+        if self.policy.follows_another_log(self.view) {
+            return Ok(PartitionRead::Wait { seen: bounds.high_watermark, on_timeout: ErrorCode::OffsetNotAvailable });
+        }
+        Err(ErrorCode::OffsetOutOfRange)
     }
-    error.error_code()
+
+    fn is_leader(&self) -> bool {
+        self.view.leader_epoch().is_some()
+    }
+
+    /// Returns the error code for a failed read, and logs disk errors. Corruption was logged when it was detected.
+    fn report(&self, error: &ReadError) -> ErrorCode {
+        if let ReadError::Storage(error) = error {
+            tracing::error!(partition = %self.view.partition, %error, "cannot read a log segment for a fetch");
+        }
+        error.error_code()
+    }
 }

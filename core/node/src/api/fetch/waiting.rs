@@ -24,14 +24,15 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchRequest;
 use millrace_types::{ErrorCode, Instant, Timestamp, TopicPartition};
 
-use super::read::{self, Budget, Consumer, Outcome};
-use super::{FOLLOWERS_FROM, OpenedFetch, READ_COMMITTED, Target, respond};
+use super::open::{OpenedFetch, Target};
+use super::read::{self, Budget, Consumer};
+use super::reading::{PartitionRead, Reading};
+use super::{FOLLOWERS_FROM, READ_COMMITTED, respond};
 use crate::api::elections::ElectionWait;
 use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Event, Progress, Step, Waiting};
-use crate::call::Answer;
 use crate::deadline;
-use crate::fetch_session::{NO_SESSION, SentOffsets};
+use crate::wire::WireError;
 
 /// How many times a fetch tries to load its records into the page cache before it responds without them. One try may
 /// not be enough, because the pages can be evicted before the fetch reads them.
@@ -46,108 +47,229 @@ const STEP_PARTITIONS: usize = 512;
 
 /// A fetch in progress.
 ///
-/// Invariant: `outcomes[n]` is the result for `opened.targets[n]`, and `bytes` is the size of all their records.
+/// Invariant: `readings[n]` is the result for `opened.targets[n]`, and `bytes` is the size of all their batches.
 #[derive(Debug)]
 pub(super) struct PendingFetch {
     opened: OpenedFetch,
-    outcomes: Vec<Outcome>,
-    /// Maps each partition to its index in `opened.targets`.
-    positions: HashMap<TopicPartition, usize>,
+    consumer: Consumer,
+    readings: Vec<Reading>,
+    /// The index of each partition in `readings`.
+    indexes: HashMap<TopicPartition, usize>,
     budget: Budget,
     bytes: usize,
     min_bytes: usize,
-    consumer: Consumer,
+    /// The end of the wait for records.
     deadline: Instant,
-    /// The jobs that are loading records into the page cache. Maps each job's token to an index in `opened.targets`.
-    /// The response waits for all of these jobs.
-    warming: BTreeMap<u64, usize>,
-    warm_rounds: u32,
-    /// Set while the fetch waits for an election, so that its response can redirect the consumer to the new leader.
-    /// Only a fetch that has found no records waits for this.
+    /// Set while the fetch has no records, and waits for an election so that its response can name the new leader.
     election: Option<ElectionWait>,
+    /// The tokens of the jobs that are loading records into the page cache, each with an index in `readings`.
+    warming: BTreeMap<u64, usize>,
+    /// How often the fetch was about to respond. It is 0 until the wait for records has ended.
+    warm_rounds: u32,
 }
 
+/// Whether the first reads of a fetch may leave the thread to other clients in between.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    InSteps,
+    AtOnce,
+}
+
+/// The first read of each target.
 impl PendingFetch {
-    pub(super) fn new(cx: &Context<'_>, request: &FetchRequest, opened: OpenedFetch) -> Self {
+    pub(super) fn begin(cx: &mut Context<'_>, request: &FetchRequest, opened: OpenedFetch) -> Result<Step, WireError> {
         let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.settings.fetch_max_bytes);
-        Self {
-            outcomes: Vec::with_capacity(opened.targets.len()),
+        let mut fetch = Self {
+            readings: Vec::with_capacity(opened.targets.len()),
             opened,
-            positions: HashMap::new(),
-            budget: Budget { left: max_bytes, at_least_one: true, cold: 0 },
-            bytes: 0,
-            min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
             consumer: Consumer {
                 committed_only: request.isolation_level == READ_COMMITTED,
-                any_replica: cx.version >= FOLLOWERS_FROM,
+                may_use_follower: cx.version >= FOLLOWERS_FROM,
                 copies: request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG),
                 rack: request.rack_id.clone(),
             },
+            indexes: HashMap::new(),
+            budget: Budget { bytes_left: max_bytes, at_least_one: true, cold_ranges: 0 },
+            bytes: 0,
+            min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
             deadline: deadline::after_ms(cx.now, request.max_wait_ms).min(cx.connection.session_end),
+            election: None,
             warming: BTreeMap::new(),
             warm_rounds: 0,
-            election: None,
-        }
+        };
+        let progress = fetch.read_targets(cx, Pace::InSteps)?;
+        Ok(Step::first(progress, fetch))
     }
 
-    /// Whether targets are left for another step.
-    fn is_reading(&self) -> bool {
-        self.outcomes.len() < self.opened.targets.len()
+    fn has_unread_targets(&self) -> bool {
+        self.readings.len() < self.opened.targets.len()
     }
 
-    /// Reads the targets that have no outcome yet, and leaves the rest to another step after `step_bytes`.
+    /// Reads the targets that have no result yet. After the last one, responds or begins to wait.
     ///
-    /// A fetch misses notifications while it pauses. So it must have enough, or watch all its partitions afterwards.
-    pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Progress {
+    /// A fetch misses notifications between its steps. So it must have enough, or watch all its partitions afterwards.
+    fn read_targets(&mut self, cx: &mut Context<'_>, pace: Pace) -> Progress {
         let image = cx.image();
-        let pause_at = self.bytes.saturating_add(step_bytes);
-        for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
-            let is_behind = self.outcomes.last().is_some_and(|outcome| outcome.has_more);
-            if self.bytes >= pause_at && (self.bytes >= self.min_bytes || is_behind) {
+        let step_end = self.bytes.saturating_add(STEP_BYTES);
+        while let Some(target) = self.opened.targets.get(self.readings.len()) {
+            if pace == Pace::InSteps && self.bytes >= step_end && self.will_not_wait() {
                 self.deadline = Instant::NEVER;
                 cx.out.continues = true;
                 return Ok(Poll::Pending);
             }
-            let outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
-            self.bytes += outcome.records.len();
-            if let Some(partition) = outcome.partition {
-                self.positions.insert(partition, at);
+            let reading = read::read(cx, &image, target, &self.consumer, &mut self.budget);
+            self.bytes += reading.found.bytes();
+            if let Some(partition) = reading.partition {
+                self.indexes.insert(partition, self.readings.len());
             }
-            self.outcomes.push(outcome);
-            let is_long = step_bytes < usize::MAX && (at + 1) % STEP_PARTITIONS == 0 && self.is_reading();
-            if is_long && self.opened.full && !self.outcomes.iter().any(|outcome| outcome.awaits_store) {
+            self.readings.push(reading);
+            if pace == Pace::InSteps && self.has_read_many_partitions() {
                 cx.out.continues = true;
                 return Ok(Poll::Pending);
             }
         }
-        if self.bytes == 0 && self.outcomes.iter().any(|outcome| outcome.awaits_store) {
+        self.respond_or_wait(cx)
+    }
+
+    /// Whether the fetch will respond after its last target, whatever the remaining ones have.
+    fn will_not_wait(&self) -> bool {
+        self.bytes >= self.min_bytes || self.readings.last().is_some_and(|last| last.found.is_behind())
+    }
+
+    /// Whether a full fetch should leave its further targets to another step. It does not if it waits for a download,
+    /// whose end it would miss.
+    fn has_read_many_partitions(&self) -> bool {
+        self.opened.is_full
+            && self.readings.len().is_multiple_of(STEP_PARTITIONS)
+            && self.has_unread_targets()
+            && !self.any(PartitionRead::is_downloading)
+    }
+
+    fn respond_or_wait(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.bytes == 0 && self.any(PartitionRead::is_downloading) {
             self.deadline = self.deadline.max(cx.now.instant.after(MIN_STORE_WAIT));
             self.min_bytes = 1;
         }
-        let nothing_to_wait_for = self.opened.targets.is_empty() && self.opened.full;
-        if nothing_to_wait_for || cx.now.instant >= self.deadline {
+        let has_no_partitions = self.opened.is_full && self.opened.targets.is_empty();
+        if has_no_partitions || cx.now.instant >= self.deadline {
             return self.finish(cx);
         }
-        if self.is_enough() {
+        if self.has_enough() {
             return self.finish_or_await_leaders(cx);
         }
-        self.watch(cx);
+        self.watch_all(cx);
+        Ok(Poll::Pending)
+    }
+}
+
+/// The wait for records.
+impl PendingFetch {
+    /// Whether to respond now: the fetch has `min_bytes`, or some partition has a final result or records that must be
+    /// read from disk.
+    ///
+    /// The fetch also responds if it has some records and the consumer is behind, since waiting would only delay the
+    /// consumer.
+    fn has_enough(&self) -> bool {
+        self.bytes >= self.min_bytes
+            || self.any(|found| found.is_final() || found.is_cold() || (self.bytes > 0 && found.is_behind()))
+    }
+
+    /// Whether a change of a partition may end the wait. Only records end the wait for an election.
+    fn has_enough_after_change(&self) -> bool {
+        self.has_enough() && (self.election.is_none() || self.bytes > 0)
+    }
+
+    /// Watches the high watermark of every target. A sessionless fetch also cancels the connection's other watches.
+    fn watch_all(&mut self, cx: &mut Context<'_>) {
+        if let Some(until) = self.readings.iter().filter_map(|reading| reading.found.withheld_until()).min() {
+            self.wait_at_most_until(cx, until);
+        }
+        if self.opened.session.is_none() {
+            let watched = cx.connection.watches.armed().copied();
+            let others: Vec<TopicPartition> = watched.filter(|one| !self.indexes.contains_key(one)).collect();
+            for partition in others {
+                cx.unwatch(partition);
+            }
+        }
+        for reading in &self.readings {
+            if let Some(partition) = reading.partition {
+                let (high_watermark, log_start) = reading.found.watched();
+                cx.watch(partition, high_watermark, log_start);
+            }
+        }
+    }
+
+    fn wait_at_most_until(&mut self, cx: &Context<'_>, time: Timestamp) {
+        // A longer wait than any request can ask for shortens nothing.
+        if let Ok(wait_ms) = i32::try_from(time.saturating_sub(cx.now.wall)) {
+            self.deadline = self.deadline.min(deadline::after_ms(cx.now, wait_ms));
+        }
+    }
+
+    /// Reads a partition whose watch has fired.
+    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Progress {
+        let index = if let Some(&index) = self.indexes.get(&partition) {
+            self.read_again(cx, index);
+            index
+        } else if let Some(index) = self.read_idle_partition(cx, partition) {
+            index
+        } else {
+            // An earlier fetch of the connection has left this watch behind.
+            return Ok(Poll::Pending);
+        };
+        if self.has_enough_after_change() {
+            return self.finish_or_await_leaders(cx);
+        }
+        let (high_watermark, log_start) = self.readings[index].found.watched();
+        cx.watch(partition, high_watermark, log_start);
         Ok(Poll::Pending)
     }
 
-    /// Finishes the fetch, or first waits for an election so that the response can name the new leader.
-    ///
-    /// The fetch waits if it has no records, and a partition that failed with `NOT_LEADER_OR_FOLLOWER` is electing a
-    /// leader.
+    /// Adds a partition of the session that was idle when the fetch began, and reads it. Returns its index, or `None`
+    /// if the fetch has no session with that partition.
+    fn read_idle_partition(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Option<usize> {
+        let mut session = self.opened.session.as_ref()?.session.lock();
+        let (slot, key, wanted) = session.fired(&partition).and_then(|slot| session.get(slot))?;
+        drop(session);
+        let index = self.readings.len();
+        self.opened.targets.push(Target { key, wanted, slot: Some(slot) });
+        self.indexes.insert(partition, index);
+        let reading = self.read_later(cx, index);
+        self.readings.push(reading);
+        Some(index)
+    }
+
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Progress {
+        if !self.any(PartitionRead::is_downloading) {
+            return Ok(Poll::Pending);
+        }
+        self.read_again_where(cx, |_, reading| reading.found.is_downloading());
+        if self.has_enough_after_change() { self.finish_or_await_leaders(cx) } else { Ok(Poll::Pending) }
+    }
+
+    /// Ends the wait for records. First reads the partitions that may have changed without a notification: a repair
+    /// may have ended an error, a withheld batch may be due, or the replica has refused the watch.
+    fn stop_waiting(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.election = None;
+        self.read_again_where(cx, |cx, Reading { partition, found }| {
+            found.error() != ErrorCode::None
+                || found.withheld_until().is_some()
+                || partition.is_some_and(|partition| cx.connection.watches.is_refused(&partition))
+        });
+        self.finish(cx)
+    }
+}
+
+/// The wait for an election.
+impl PendingFetch {
+    /// Finishes the fetch, unless it has no records and a partition that this broker does not lead is electing a leader.
     fn finish_or_await_leaders(&mut self, cx: &mut Context<'_>) -> Progress {
-        let led_elsewhere = |outcome: &Outcome| outcome.error == ErrorCode::NotLeaderOrFollower;
-        let has_records = self.bytes > 0 || self.outcomes.iter().any(|outcome| outcome.cold.is_some());
+        let has_records = self.bytes > 0 || self.any(PartitionRead::is_cold);
         if !has_records && self.election.is_none() {
-            let partitions = self.outcomes.iter().filter(|outcome| led_elsewhere(outcome));
-            let partitions = partitions.filter_map(|outcome| outcome.partition).collect();
-            self.election = ElectionWait::for_leaders(cx, partitions);
+            let led_elsewhere = self.readings.iter().filter(|one| one.found.error() == ErrorCode::NotLeaderOrFollower);
+            self.election = ElectionWait::for_leaders(cx, led_elsewhere.filter_map(|one| one.partition).collect());
             if self.election.is_some() {
-                self.watch(cx);
+                self.watch_all(cx);
                 return Ok(Poll::Pending);
             }
         }
@@ -155,249 +277,134 @@ impl PendingFetch {
         self.finish(cx)
     }
 
-    /// Resumes the fetch after an awaited election ends or times out.
-    fn elected(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.election.as_mut().is_some_and(|wait| wait.goes_on(cx)) {
+    /// Handles the end of an awaited election, or of the time for it. This broker may be the new leader.
+    fn election_ended(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.election.as_mut().is_some_and(|election| election.goes_on(cx)) {
             return Ok(Poll::Pending);
         }
         self.election = None;
-        let outcomes = self.outcomes.iter().enumerate();
-        let again: Vec<usize> = outcomes.filter(|(_, outcome)| outcome.is_final()).map(|(at, _)| at).collect();
-        for at in again {
-            self.read_again(cx, at);
-        }
-        if self.is_enough() {
+        self.read_again_where(cx, |_, reading| reading.found.is_final());
+        if self.has_enough() {
             return self.finish(cx);
         }
-        self.watch(cx);
+        self.watch_all(cx);
         Ok(Poll::Pending)
     }
+}
 
-    /// Whether to respond now: the fetch has `min_bytes`, or some partition has a final result (an error or a redirect)
-    /// or records that must be read from disk.
-    ///
-    /// The fetch also responds if it has some records and the consumer is behind, since waiting would only delay the
-    /// consumer. The consumer is behind if a size limit cut a read short or, as in Kafka, if it reads an older segment.
-    fn is_enough(&self) -> bool {
-        let found_any = self.bytes > 0;
-        let settled =
-            |outcome: &Outcome| outcome.is_final() || outcome.cold.is_some() || (found_any && outcome.has_more);
-        self.bytes >= self.min_bytes || self.outcomes.iter().any(settled)
-    }
-
-    /// Watches the high watermark of every target. A sessionless fetch also cancels the connection's other watches.
-    fn watch(&mut self, cx: &mut Context<'_>) {
-        self.end_at_due(cx, self.outcomes.iter().filter_map(|outcome| outcome.due).min());
-        if self.opened.session.is_none() {
-            let foreign = |partition: &&TopicPartition| !self.positions.contains_key(partition);
-            let foreign: Vec<TopicPartition> = cx.connection.watches.armed().filter(foreign).copied().collect();
-            for partition in foreign {
-                cx.unwatch(partition);
-            }
-        }
-        for outcome in &self.outcomes {
-            if let Some(partition) = outcome.partition {
-                cx.watch(partition, outcome.seen, outcome.seen_start());
-            }
-        }
-    }
-
-    /// Ends the wait when a batch of a scheduled topic is `due`.
-    fn end_at_due(&mut self, cx: &Context<'_>, due: Option<Timestamp>) {
-        if let Some(wait) = due.and_then(|due| i32::try_from(due.saturating_sub(cx.now.wall)).ok()) {
-            self.deadline = self.deadline.min(deadline::after_ms(cx.now, wait));
-        }
-    }
-
-    /// Reads one partition again.
-    fn read_again(&mut self, cx: &mut Context<'_>, at: usize) {
-        let (Some(target), Some(outcome)) = (self.opened.targets.get(at), self.outcomes.get_mut(at)) else { return };
-        self.bytes -= outcome.records.len();
-        self.budget.left += outcome.size();
-        self.budget.at_least_one = self.bytes == 0;
-        let image = cx.image();
-        let previous = std::mem::replace(outcome, read::read(cx, &image, target, &self.consumer, &mut self.budget));
-        // A failure of the store stands while the reader looks for a new manifest.
-        if previous.awaits_store && outcome.awaits_store && outcome.error == ErrorCode::None {
-            outcome.error = previous.error;
-        }
-        self.bytes += outcome.records.len();
-        // The last reads, after the wait, must not begin it again.
-        let due = outcome.due.filter(|_| self.warm_rounds == 0);
-        self.end_at_due(cx, due);
-    }
-
-    /// Returns a partition's index in `opened.targets`. An incremental fetch starts without the idle partitions of its
-    /// session; such a partition is added to the targets here.
-    fn position(&mut self, partition: TopicPartition) -> Option<usize> {
-        if let Some(at) = self.positions.get(&partition) {
-            return Some(*at);
-        }
-        let mut session = self.opened.session.as_ref()?.session.lock();
-        let (slot, key, wanted) = session.fired(&partition).and_then(|slot| session.get(slot))?;
-        drop(session);
-        let at = self.opened.targets.len();
-        self.opened.targets.push(Target { key, wanted, slot: Some(slot) });
-        self.outcomes.push(Outcome::failed(Some(partition), ErrorCode::None));
-        self.positions.insert(partition, at);
-        Some(at)
-    }
-
-    /// Loads any uncached ranges into the page cache, then responds.
+/// The end of the fetch.
+impl PendingFetch {
+    /// Responds, or first loads the records that are not in the page cache.
     fn finish(&mut self, cx: &mut Context<'_>) -> Progress {
         self.deadline = Instant::NEVER;
-        self.budget.cold = 0;
+        self.budget.cold_ranges = 0;
         self.warm_rounds += 1;
         if self.warm_rounds <= MAX_WARM_ROUNDS {
-            let cold =
-                self.outcomes.iter_mut().enumerate().filter_map(|(at, outcome)| Some((at, outcome.cold.take()?)));
-            self.warming.extend(cold.map(|(at, job)| (cx.warm(job), at)));
-        }
-        if self.warming.is_empty() { self.respond(cx) } else { Ok(Poll::Pending) }
-    }
-
-    fn respond(&mut self, cx: &mut Context<'_>) -> Progress {
-        let Some(in_session) = &self.opened.session else {
-            let answers = self.opened.targets.iter().zip(&self.outcomes);
-            let answers = answers.map(|(target, outcome)| (&target.key, outcome));
-            return respond::response(cx, NO_SESSION, answers, self.consumer.committed_only)
-                .map(Step::Reply)
-                .map(Poll::Ready);
-        };
-        let mut session = in_session.session.lock();
-        if session.epoch() != in_session.next_epoch {
-            return respond::refusal(cx, ErrorCode::InvalidFetchSessionEpoch).map(Step::Reply).map(Poll::Ready);
-        }
-        let owned = session.owner() == cx.connection.id;
-        let mut changed = Vec::with_capacity(self.opened.targets.len());
-        for (target, outcome) in self.opened.targets.iter().zip(&self.outcomes) {
-            let Some(slot) = target.slot else { continue };
-            if let Some(partition) = outcome.partition {
-                session.resolve(slot, partition);
-                let rests = owned && outcome.is_idle() && outcome.caught_up;
-                if rests && cx.watch(partition, outcome.seen, outcome.seen_start()) {
-                    session.rest(slot);
+            for (index, reading) in self.readings.iter_mut().enumerate() {
+                if let PartitionRead::Records(records) = &mut reading.found
+                    && let Some(job) = records.cold.take()
+                {
+                    self.warming.insert(cx.warm(job), index);
                 }
             }
-            if !outcome.records.is_empty() {
-                session.rotate(slot);
-            }
-            let sent = SentOffsets { high_watermark: outcome.high_watermark, log_start: outcome.log_start };
-            let news = session.tell(slot, sent);
-            if news || self.opened.full || !outcome.is_idle() || outcome.error != ErrorCode::None {
-                changed.push((&target.key, outcome));
-            }
         }
-        let id = session.id();
-        drop(session);
-        respond::response(cx, id, changed.into_iter(), self.consumer.committed_only).map(Step::Reply).map(Poll::Ready)
-    }
-
-    /// Handles the end of an awaited election, and ignores any other answer. Answers to watches go to `advanced`
-    /// instead, and a fetch makes no other calls.
-    fn answered(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Progress {
-        let event = Event::Answer { token, answer };
-        if self.election.as_ref().is_some_and(|wait| wait.is_woken_by(&event)) {
-            self.elected(cx)
-        } else {
-            Ok(Poll::Pending)
-        }
-    }
-
-    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Progress {
-        if self.is_reading() || !self.warming.is_empty() {
+        if !self.warming.is_empty() {
             return Ok(Poll::Pending);
         }
-        let Some(at) = self.position(partition) else {
-            return Ok(Poll::Pending);
-        };
-        self.read_again(cx, at);
-        let is_awaited = self.election.is_some() && self.bytes == 0;
-        if self.is_enough() && !is_awaited {
-            return self.finish_or_await_leaders(cx);
-        }
-        if let Some(outcome) = self.outcomes.get(at) {
-            cx.watch(partition, outcome.seen, outcome.seen_start());
-        }
-        Ok(Poll::Pending)
-    }
-
-    fn continued(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.is_reading() { self.read_on(cx, STEP_BYTES) } else { Ok(Poll::Pending) }
+        respond::with_readings(cx, &self.opened, &self.readings, self.consumer.committed_only).map(Poll::Ready)
     }
 
     fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Progress {
-        let Some(at) = self.warming.remove(&token) else {
-            return Ok(Poll::Pending);
-        };
-        self.read_again(cx, at);
+        let Some(index) = self.warming.remove(&token) else { unreachable!("the fetch has started no job {token}") };
+        self.read_again(cx, index);
         if self.warming.is_empty() { self.finish(cx) } else { Ok(Poll::Pending) }
     }
+}
 
-    fn downloaded(&mut self, cx: &mut Context<'_>) -> Progress {
-        let outcomes = self.outcomes.iter().enumerate();
-        let again: Vec<usize> = outcomes.filter(|(_, outcome)| outcome.awaits_store).map(|(at, _)| at).collect();
-        if again.is_empty() || self.is_reading() || !self.warming.is_empty() {
-            return Ok(Poll::Pending);
-        }
-        for at in again {
-            self.read_again(cx, at);
-        }
-        let is_awaited = self.election.is_some() && self.bytes == 0;
-        if self.is_enough() && !is_awaited { self.finish_or_await_leaders(cx) } else { Ok(Poll::Pending) }
+/// The reads after the first one.
+impl PendingFetch {
+    fn any(&self, condition: impl Fn(&PartitionRead) -> bool) -> bool {
+        self.readings.iter().any(|reading| condition(&reading.found))
     }
 
-    /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
-    /// because `finish` clears the deadline before it starts such a read.
-    fn expired(&mut self, cx: &mut Context<'_>) -> Progress {
-        if self.is_reading() {
-            return self.read_on(cx, usize::MAX);
+    fn read_again_where(&mut self, cx: &mut Context<'_>, condition: impl Fn(&Context<'_>, &Reading) -> bool) {
+        for index in 0..self.readings.len() {
+            if condition(cx, &self.readings[index]) {
+                self.read_again(cx, index);
+            }
         }
-        if self.election.is_some() && cx.now.instant < self.deadline {
-            return self.elected(cx);
+    }
+
+    /// Replaces the result of one target by that of a new read.
+    fn read_again(&mut self, cx: &mut Context<'_>, index: usize) {
+        let previous = &self.readings[index].found;
+        let had_failed_download = matches!(previous, PartitionRead::Downloading { has_failed: true, .. });
+        if let Some(records) = previous.records() {
+            self.bytes -= records.batches.len();
+            self.budget.bytes_left += records.size();
         }
-        self.election = None;
-        let unwatched = |partition| cx.connection.watches.is_refused(&partition);
-        // Re-read the partitions that may have changed without a notification: those whose watch was refused, those
-        // whose records may be due now, and those whose read failed, since they may have been repaired meanwhile.
-        let may_differ = |outcome: &Outcome| {
-            outcome.error != ErrorCode::None || outcome.due.is_some() || outcome.partition.is_some_and(unwatched)
-        };
-        let outcomes = self.outcomes.iter().enumerate();
-        let again: Vec<usize> = outcomes.filter(|(_, outcome)| may_differ(outcome)).map(|(at, _)| at).collect();
-        for at in again {
-            self.read_again(cx, at);
+        let mut reading = self.read_later(cx, index);
+        // A failure of the store stands while the reader looks for a new manifest.
+        if let PartitionRead::Downloading { has_failed, .. } = &mut reading.found {
+            *has_failed |= had_failed_download;
         }
-        self.finish(cx)
+        self.readings[index] = reading;
+    }
+
+    /// Reads a target of which the fetch holds no records, and counts the new ones.
+    fn read_later(&mut self, cx: &mut Context<'_>, index: usize) -> Reading {
+        self.budget.at_least_one = self.bytes == 0;
+        let image = cx.image();
+        let reading = read::read(cx, &image, &self.opened.targets[index], &self.consumer, &mut self.budget);
+        self.bytes += reading.found.bytes();
+        // The last reads, after the wait, must not begin it again.
+        if self.warm_rounds == 0
+            && let Some(until) = reading.found.withheld_until()
+        {
+            self.wait_at_most_until(cx, until);
+        }
+        reading
     }
 }
 
 impl Waiting for PendingFetch {
     fn resume(&mut self, cx: &mut Context<'_>, event: Event) -> Progress {
-        match event {
-            Event::Answer { token, answer } => self.answered(cx, token, answer),
-            Event::Expired => self.expired(cx),
-            Event::Advanced(partition) => self.advanced(cx, partition),
-            Event::Warmed(token) => self.warmed(cx, token),
-            Event::Downloaded => self.downloaded(cx),
-            Event::Continued => self.continued(cx),
-            Event::Checked(_) => Ok(Poll::Pending),
+        if self.has_unread_targets() {
+            return match event {
+                Event::Continued => self.read_targets(cx, Pace::InSteps),
+                Event::Expired => self.read_targets(cx, Pace::AtOnce),
+                _ => Ok(Poll::Pending),
+            };
         }
-    }
-
-    fn hurry(&mut self, now: Instant) {
-        self.election.iter_mut().for_each(|wait| wait.hurry(now));
+        let wakes_election = self.election.as_ref().is_some_and(|election| election.is_woken_by(&event));
+        match event {
+            Event::Advanced(partition) if self.warming.is_empty() => self.advanced(cx, partition),
+            Event::Downloaded if self.warming.is_empty() => self.downloaded(cx),
+            Event::Warmed(token) => self.warmed(cx, token),
+            Event::Answer { .. } if wakes_election => self.election_ended(cx),
+            Event::Expired if wakes_election && cx.now.instant < self.deadline => self.election_ended(cx),
+            Event::Expired => self.stop_waiting(cx),
+            // The fetch has stopped waiting for these changes, for this election, or for another step.
+            Event::Advanced(_) | Event::Downloaded | Event::Answer { .. } | Event::Continued => Ok(Poll::Pending),
+            Event::Checked(_) => unreachable!("a fetch has no records to check"),
+        }
     }
 
     fn deadline(&self) -> Instant {
         // A short wait must not end the steps. The last one compares the time itself.
-        if self.is_reading() {
+        if self.has_unread_targets() {
             return Instant::NEVER;
         }
-        self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
+        self.election.as_ref().map_or(self.deadline, |election| election.deadline().min(self.deadline))
     }
 
     fn memory(&self) -> usize {
-        self.outcomes.capacity() * size_of::<(Outcome, Target, TopicPartition, usize)>()
+        self.readings.capacity() * size_of::<(Reading, Target, TopicPartition, usize)>()
+    }
+
+    fn hurry(&mut self, now: Instant) {
+        if let Some(election) = &mut self.election {
+            election.hurry(now);
+        }
     }
 }
