@@ -5,8 +5,10 @@
 //! are unsent.
 
 mod core;
+mod dispatch;
 mod event;
 mod gate;
+mod in_flight;
 mod load;
 mod request;
 #[cfg(test)]

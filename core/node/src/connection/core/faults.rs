@@ -10,6 +10,7 @@ use millrace_types::{Instant, Now};
 
 use super::{CloseReason, Connection};
 use crate::api;
+use crate::connection::in_flight::RequestNumber;
 use crate::connection::request::{Request, State};
 use crate::fault::{Action, Fault, Faults, InjectedError};
 
@@ -18,8 +19,8 @@ const DISCONNECT: CloseReason = "a test has asked for this disconnect";
 /// The faults of one connection.
 pub(super) struct Injector {
     faults: Faults,
-    /// The sequence number of the request that is hit, and its fault.
-    hit: Option<(u64, Fault)>,
+    /// The request that is hit, and its fault.
+    hit: Option<(RequestNumber, Fault)>,
     /// The end of the running delay, or `Instant::NEVER`.
     pub(super) deadline: Instant,
     /// Whether the delay of the request that is hit has begun.
@@ -33,14 +34,14 @@ impl Injector {
 }
 
 impl Connection {
-    /// Returns whether the held request at position `at` may begin.
+    /// Returns whether the held request `number` may begin.
     #[cold]
-    pub(super) fn begin_fault(&mut self, now: Now, at: usize) -> Result<bool, CloseReason> {
-        let found = self.find_fault(at).map(|fault| (self.front + at as u64, fault));
+    pub(super) fn begin_fault(&mut self, now: Now, number: RequestNumber) -> Result<bool, CloseReason> {
+        let found = self.find_fault(number).map(|fault| (number, fault));
         let Some(injector) = self.injector.as_deref_mut() else { return Ok(true) };
         injector.hit = injector.hit.take().or(found);
         let Some((_, fault)) = &injector.hit else { return Ok(true) };
-        if at > 0 {
+        if number > self.requests.oldest() {
             return Ok(false);
         }
         match fault.action {
@@ -64,8 +65,9 @@ impl Connection {
         if injector.deadline <= now.instant {
             injector.deadline = Instant::NEVER;
         }
-        let Some(Request { state: State::Done(response), .. }) = self.requests.front_mut() else { return Ok(()) };
-        let Some((_, fault)) = injector.hit.take_if(|(number, _)| *number == self.front) else { return Ok(()) };
+        let oldest = self.requests.oldest();
+        let Some(Request { state: State::Done(response), .. }) = self.requests.get_mut(oldest) else { return Ok(()) };
+        let Some((_, fault)) = injector.hit.take_if(|(number, _)| *number == oldest) else { return Ok(()) };
         injector.is_delayed = false;
         self.state.injected = None;
         if fault.action == Action::DisconnectAfter {
@@ -75,10 +77,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Counts a hit for the request at position `at`, unless a fault is already in progress.
-    fn find_fault(&self, at: usize) -> Option<Fault> {
+    /// Counts a hit for the request `number`, unless a fault is already in progress.
+    fn find_fault(&self, number: RequestNumber) -> Option<Fault> {
         let injector = self.injector.as_ref().filter(|injector| injector.hit.is_none())?;
-        let request = self.requests.get(at)?;
+        let request = self.requests.get(number)?;
         let State::Held(body) = &request.state else { return None };
         let key = request.api.key;
         let header = &request.header;
