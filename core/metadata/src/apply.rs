@@ -4,7 +4,7 @@
 //! `apply` succeeds for every entry that [`crate::plan`] produced from the same image. An error therefore means a
 //! corrupt log or a bug, and the broker stops.
 
-pub(crate) mod adoption;
+pub(crate) mod apps;
 mod membership;
 mod tiering;
 
@@ -13,13 +13,14 @@ use std::sync::Arc;
 
 use millrace_types::{BrokerId, START_BITS, TopicId, restoration_of};
 
+use self::apps::adoption;
 pub(crate) use self::membership::note_lost_schemas;
 use crate::broker::Broker;
 use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
 use crate::image::Image;
-use crate::image::stores::is_store;
+use crate::image::apps::keys::is_store;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::tiering::TopicTiering;

@@ -1,12 +1,9 @@
 //! The replicated cluster metadata at one metadata epoch.
 
-mod adoption;
+pub(crate) mod apps;
 mod check;
 mod owners;
-mod policy;
-mod queues;
 mod remote_store;
-pub(crate) mod stores;
 mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::adoption::AdoptionChange;
-use crate::apply::{ApplyError, adoption, apply_change, apply_encoded};
+use crate::apply::apps::adoption;
+use crate::apply::{ApplyError, apply_change, apply_encoded};
 use crate::ballot::{AcceptorState, Ballot, Value};
 use crate::broker::Broker;
 use crate::chain::ChainHash;

@@ -118,7 +118,7 @@ pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperati
         let row = group_key(key).ok_or_else(|| invalid(&format!("Unknown group config name: {key}")))?;
         *value = row.normalize(value).map_err(|error| invalid(&error.to_string()))?;
     }
-    super::queues::check_group(&mut new, image)?;
+    super::apps::queues::settings::check_group(&mut new, image)?;
     if !new.keys().any(|key| is_queue_key(key)) {
         new.retain(|key, _| !marked.contains(key));
     }

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use millrace_types::ErrorCode;
 
+use super::apps::adoption;
 use super::edit::invalid;
-use super::{adoption, internal_config, limits, stakes, tiering};
+use super::{internal_config, limits, stakes, tiering};
 use crate::config::{CLEANUP_POLICY, QUEUE_GUARD_ENABLE, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::name::{TRANSACTION_STATE, holds_state};

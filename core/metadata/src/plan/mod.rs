@@ -4,7 +4,7 @@
 //! a command is accepted or refused on its own. The accepted items become one entry, so a command takes one epoch.
 
 mod acceptors;
-mod adoption;
+mod apps;
 mod brokers;
 mod client_metrics;
 mod create_partitions;
@@ -19,22 +19,19 @@ mod limits;
 mod manual;
 mod membership;
 mod operations;
-mod queues;
 mod reassignments;
-mod restore_topic;
 mod security;
 mod set_configs;
-pub mod stakes;
 mod switches;
 mod tiering;
 mod topic_config;
-mod topic_edit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::ErrorCode;
 
-pub use self::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
+pub use self::apps::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
+pub use self::apps::queues::stakes;
 pub use self::brokers::outdated_brokers;
 pub(crate) use self::internal_config::configs as internal_configs;
 pub(crate) use self::switches::add_switches;
@@ -99,9 +96,9 @@ fn plan_command(image: &Image, ids: &mut TopicIds, command: Command) -> CommandP
         Command::RegisterBroker(broker) => switches::follow(image, brokers::register(image, &broker)),
         Command::Membership(command) => switches::follow(image, brokers::plan(image, command)),
         Command::Security(command) => switches::follow(image, security::plan(image, ids, command)),
-        Command::RestoreTopic(request) => restore_topic::plan(image, ids, request),
+        Command::RestoreTopic(request) => apps::backup::restore_topic::plan(image, ids, request),
         Command::ReportStore(report) => tiering::report(image, ids, report),
-        Command::Adoption(command) => adoption::plan(image, ids, command),
+        Command::Adoption(command) => apps::adoption::plan(image, ids, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),

@@ -26,15 +26,13 @@
 //!   If the metadata log has several acceptors (voters), one change has room for about 6,000 short ACLs.
 //! - UNACCEPTABLE_CREDENTIAL: a user name above 255 bytes, or a salt above 256.
 
-mod acls;
-mod copies;
-mod quotas;
+pub(super) mod acls;
+pub(super) mod quotas;
 mod users;
 
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
-pub(super) use self::copies::{copy_acls, copy_quotas};
 use super::CommandPlan;
 use crate::entry::Change;
 use crate::image::Image;
@@ -72,7 +70,7 @@ pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> C
 }
 
 /// The changes to log, and the result of the command.
-type Plan = (Vec<SecurityChange>, SecurityResult);
+pub(super) type Plan = (Vec<SecurityChange>, SecurityResult);
 
 /// Whether every broker can read a change of security. Until the upgrade is finalized, a broker may run release 0.1.0,
 /// which would stop at such an entry (membership U5).
@@ -93,7 +91,10 @@ fn items(command: &SecurityCommand) -> usize {
 }
 
 /// Returns the change for `items`, or `None` if there are no items.
-fn change<T>(items: impl IntoIterator<Item = T>, kind: fn(Vec<T>) -> SecurityChange) -> Option<SecurityChange> {
+pub(super) fn change<T>(
+    items: impl IntoIterator<Item = T>,
+    kind: fn(Vec<T>) -> SecurityChange,
+) -> Option<SecurityChange> {
     let items: Vec<T> = items.into_iter().collect();
     (!items.is_empty()).then(|| kind(items))
 }

@@ -2,8 +2,9 @@
 
 use millrace_types::{BrokerId, ErrorCode};
 
+use super::apps::adoption;
 use super::edit::{Configs, changed};
-use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
+use super::{CommandPlan, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::broker::Broker;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
@@ -74,7 +75,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
 
 /// The checked settings of `topic` after `operation`.
 pub(super) fn overrides(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Result<Configs, ItemError> {
-    let wanted = super::topic_edit::wanted(image, topic, operation)?;
+    let wanted = super::apps::derived_settings::wanted(image, topic, operation)?;
     let overrides = topic_config::check(&topic.name, wanted, image)?;
     kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
     Ok(overrides)

@@ -5,8 +5,8 @@ use millrace_types::shell::fill;
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::CommandPlan;
+use super::apps::backup::restore_topic::{self, MAX_GENERATION};
 use super::edit::{Configs, invalid};
-use super::restore_topic::{self, MAX_GENERATION};
 use crate::broker::Broker;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_BACKUP_ALL_ENABLE,

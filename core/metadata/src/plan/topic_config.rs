@@ -37,7 +37,7 @@ pub(super) fn check(name: &str, mut overrides: Overrides, image: &Image) -> Resu
         let inherited = image.layers().topic_value(&checked, CLEANUP_POLICY.key);
         checked.extend(inherited.map(|policy| (CLEANUP_POLICY.name.to_owned(), policy)));
     }
-    super::queues::check_topic(name, &mut checked, image)?;
+    super::apps::queues::settings::check_topic(name, &mut checked, image)?;
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
     check_conditional(name, &checked, image)?;

@@ -1,8 +1,8 @@
 //! A topic: its id, the assignment of its partitions, and its configuration.
 
+mod apps;
 mod assignment;
 mod folder;
-mod policy;
 mod reassigned;
 
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use crate::adoption::Adopted;
 use crate::config::{Origin, TopicSettings};
 use crate::tiering::TopicTiering;
 
+pub use apps::TopicPolicy;
 pub use assignment::Assignment;
-pub use policy::TopicPolicy;
 
 /// One topic of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,7 +16,7 @@ const MAX_TEXT_BYTES: usize = 24 << 20;
 /// The most ACLs that the filters of one request may examine. Other changes of the metadata wait in the meantime.
 const MAX_EXAMINED: usize = 10 * MAX_ACLS;
 
-pub(super) fn create(image: &Image, acls: Vec<Acl>) -> Plan {
+pub(in crate::plan) fn create(image: &Image, acls: Vec<Acl>) -> Plan {
     let security = image.security();
     let known = security.acls();
     let mut added = BTreeSet::new();

@@ -13,7 +13,7 @@ use crate::security::{
 /// The most entities with quotas in a cluster.
 const MAX_ENTITIES: usize = 20_000;
 
-pub(super) fn alter(image: &Image, mut entities: Vec<QuotaChange>, validate_only: bool) -> Plan {
+pub(in crate::plan) fn alter(image: &Image, mut entities: Vec<QuotaChange>, validate_only: bool) -> Plan {
     for QuotaChange { entity, .. } in &mut entities {
         if let Some(EntityName::Named(ip)) = &mut entity.ip {
             *ip = stored_host(image.membership(), ip);

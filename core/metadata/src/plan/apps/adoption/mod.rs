@@ -5,27 +5,28 @@ mod link;
 mod mirrors;
 mod own_settings;
 mod progress;
+mod security;
 
 use millrace_types::ErrorCode;
 
 pub use self::carrier::{CopiedSettings, OmittedSetting, SettingsCopier};
 pub use self::link::{check_end, check_link};
-pub(super) use self::own_settings::check_own_keys;
-use super::{CommandPlan, security};
+pub(in crate::plan) use self::own_settings::check_own_keys;
 use crate::adoption::{AdoptionChange, AdoptionCommand, Reading};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError, Outcome};
+use crate::plan::CommandPlan;
 use crate::security::MAX_ITEMS;
 use crate::topic_ids::TopicIds;
 
 /// A broker of an earlier release would stop at the first entry of adoption.
-pub(super) const NOT_FINALIZED: &str = "Adoption needs a finalized upgrade: run `millrace cluster finalize`.";
+pub(in crate::plan) const NOT_FINALIZED: &str = "Adoption needs a finalized upgrade: run `millrace cluster finalize`.";
 
 /// The items of a command that were refused, each with its name.
-pub(super) type RefusedItems = Vec<(String, ItemError)>;
+type RefusedItems = Vec<(String, ItemError)>;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> CommandPlan {
+pub(in crate::plan) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> CommandPlan {
     let mut refused = RefusedItems::new();
     let changes = match command {
         _ if command.extra_feature().is_some_and(|feature| !image.membership().supports(feature)) => {

@@ -30,7 +30,6 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Offset, TopicId, TopicPartition};
 
-use super::edit::Configs;
 use crate::command::{ConfigOperation, ConfigResource, ResourceChange};
 use crate::config::{
     DEAD_LETTER_TOPIC, GroupKey, Layers, QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHARE_GUARD_ENABLE,
@@ -39,6 +38,7 @@ use crate::config::{
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
+use crate::plan::edit::Configs;
 use crate::topic::Topic;
 
 /// The jobs that a change would harm, if there are any.
@@ -96,7 +96,7 @@ const FORGOTTEN: &str = "would lose their state";
 
 /// Before the finalization, nobody could set the key that forces a change.
 #[mutation(UnguardedQueues => false)]
-pub(super) fn is_guarded(image: &Image, configs: &Configs) -> bool {
+pub(in crate::plan) fn is_guarded(image: &Image, configs: &Configs) -> bool {
     image.membership().supports(Feature::SlowJobs)
         && QUEUE_GUARD_ENABLE.set_in(configs).or_else(|| SHARE_GUARD_ENABLE.set_in(configs)).unwrap_or(true)
 }
@@ -177,7 +177,8 @@ fn keeps_less(old: &TopicSettings, new: &TopicSettings) -> bool {
 
 /// A dead-letter topic can inherit its retention from the broker `id`, or from all.
 fn of_broker_settings(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> Option<Vec<Stake>> {
-    let Ok(Some(Change::SetBrokerConfig { overrides, .. })) = super::set_configs::broker(image, id, operation) else {
+    let Ok(Some(Change::SetBrokerConfig { overrides, .. })) = crate::plan::set_configs::broker(image, id, operation)
+    else {
         return None;
     };
     let old = Layers { broker: id.and_then(|id| image.broker_configs().brokers.get(&id)), ..image.layers() };
@@ -190,7 +191,8 @@ fn of_broker_settings(image: &Image, id: Option<BrokerId>, operation: &ConfigOpe
 
 fn of_topic_settings(image: &Image, name: &str, operation: &ConfigOperation) -> Option<Vec<Stake>> {
     let topic = image.topic(name).filter(|it| it.settings.takes_dead_letters || !it.settings.queues.is_empty())?;
-    let configs = super::set_configs::overrides(image, topic, operation).ok().filter(|new| is_guarded(image, new))?;
+    let configs =
+        crate::plan::set_configs::overrides(image, topic, operation).ok().filter(|new| is_guarded(image, new))?;
     let old = &topic.settings;
     let new = TopicSettings::resolve(&configs, &image.layers());
     let at = |jobs, harm| in_topic(image, topic, jobs, Place::Topic(topic.id), harm);
@@ -214,7 +216,7 @@ fn value(configs: &Configs, key: GroupKey<String>) -> String {
 
 fn of_group_settings(image: &Image, id: &str, operation: &ConfigOperation) -> Option<Vec<Stake>> {
     let old = image.group_configs().get(id)?;
-    let new = super::group_config::wanted(image, old, operation).ok()?;
+    let new = crate::plan::group_config::wanted(image, old, operation).ok()?;
     let changes = |key| value(old, key) != value(&new, key);
     let becomes = |key, text: &str| changes(key) && value(&new, key) == text;
     let begins_later = changes(SHARE_AUTO_OFFSET_RESET) && !becomes(SHARE_AUTO_OFFSET_RESET, "earliest");

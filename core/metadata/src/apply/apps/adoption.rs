@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{ApplyError, find};
 use crate::adoption::{Adopted, AdoptionChange};
+use crate::apply::{ApplyError, find};
 use crate::image::Image;
 use crate::topic::Topic;
 
-pub(super) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), ApplyError> {
+pub(in crate::apply) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), ApplyError> {
     match change {
         AdoptionChange::SetLink(link) => {
             let adoption = Arc::make_mut(&mut image.adoption);
@@ -45,7 +45,7 @@ pub(super) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), Ap
 }
 
 /// Follows the deletion of a topic. The source still has a promoted topic, so the link must remember its name.
-pub(super) fn forget(image: &mut Image, topic: &Topic) {
+pub(in crate::apply) fn forget(image: &mut Image, topic: &Topic) {
     let Some(adopted) = &topic.adopted else { return };
     Arc::make_mut(&mut image.by_source_id).remove(&topic.public_id());
     if adopted.promotion.is_some() && image.link_of(topic).is_some() {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::edit::invalid;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
     DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
@@ -13,6 +12,7 @@ use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, check_topic_name, holds_state};
 use crate::outcome::Outcome;
+use crate::plan::edit::invalid;
 
 type Configs = BTreeMap<String, String>;
 
@@ -77,7 +77,7 @@ fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> 
 
 /// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit is stored
 /// with it, so that no change of the brokers' defaults ends a guarantee.
-pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
+pub(in crate::plan) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_DEAD_LETTERS.name) {
         check_supported(image)?;
     }
@@ -107,7 +107,7 @@ pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> O
 }
 
 /// Checks the normalized `configs` of a group, and drops the user of its dead letters if it has no other key for them.
-pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
+pub(in crate::plan) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
     if !configs.keys().any(|key| key.starts_with(DEAD_LETTER_KEYS) && key != DEAD_LETTER_USER.name) {
         configs.remove(DEAD_LETTER_USER.name);
     }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Image;
 use crate::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
+use crate::image::Image;
 use crate::membership::Feature;
 use crate::topic::Topic;
 

@@ -2,28 +2,28 @@
 
 use millrace_types::{ErrorCode, TopicId};
 
-use super::CommandPlan;
-use super::create_topics::Draft;
-use super::limits::Limits;
 use crate::command::{Command, CreateTopics, DeleteTopics, NewTopic, RestoreTopic, TopicRef};
 use crate::config::{REMOTE_STORAGE_ENABLE, derived, list};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::outcome::{CommandResult, CreatedTopic, ItemError, Outcome};
+use crate::plan::CommandPlan;
+use crate::plan::create_topics::Draft;
+use crate::plan::limits::Limits;
 use crate::tiering::{Folder, TieringChange, TieringRecord, TopicCopy, Undo, cluster_folder, topic_of_folder};
 use crate::topic_ids::TopicIds;
 
 /// The last generation whose leader epochs fit into 31 bits (rule R15).
-pub(super) const MAX_GENERATION: u32 = 2_047;
+pub(in crate::plan) const MAX_GENERATION: u32 = 2_047;
 /// The most undos that run or have failed, and the most copies of any kind.
 const MAX_UNDOS: usize = 100;
 const MAX_COPIES: usize = 100_000;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> CommandPlan {
+pub(in crate::plan) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> CommandPlan {
     let RestoreTopic { topic, path, generation, validate_only } = request;
     if path.is_empty() && generation == 0 {
-        return super::create_topics::plan(image, ids, CreateTopics { topics: vec![topic], validate_only }, None);
+        return crate::plan::create_topics::plan(image, ids, CreateTopics { topics: vec![topic], validate_only }, None);
     }
     let name = topic.name.clone();
     let mut changes = Vec::new();
@@ -56,7 +56,7 @@ fn draft(
     mut topic: NewTopic,
     undo: Option<&Undo>,
 ) -> Outcome<(Vec<Change>, TopicRecord, CreatedTopic)> {
-    super::tiering::check_new_folder(&topic.name, image)?;
+    crate::plan::tiering::check_new_folder(&topic.name, image)?;
     let marked = topic.configs.iter().find(|(key, _)| key == derived::ENTRY).and_then(|(_, keys)| keys.as_deref());
     let is_set = !list(marked.unwrap_or_default()).contains(&REMOTE_STORAGE_ENABLE.name);
     let is_tiered = topic
@@ -73,7 +73,7 @@ fn draft(
     let mut deletion = Vec::new();
     if old.is_some() {
         let topics = vec![TopicRef::Name(topic.name.clone())];
-        let planned = super::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
+        let planned = crate::plan::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
         let refuse = |cause: String| {
             ItemError::new(ErrorCode::PolicyViolation, format!("Topic '{}' cannot be replaced. {cause}", topic.name))
         };
@@ -98,7 +98,7 @@ fn draft(
 }
 
 /// Gives `copy` a new folder. Another unfinished copy of a command for the same name is given up.
-pub(super) fn begin_copy(
+pub(in crate::plan) fn begin_copy(
     image: &Image,
     ids: &mut TopicIds,
     name: String,
@@ -137,14 +137,15 @@ pub(super) fn begin_copy(
             changes.push(TieringChange::SetRestored(copy.generation, tiering.is_restoring));
         }
     }
-    copy.folder = format!("{}{}-1/", cluster_folder(image.cluster_id()), super::create_topics::fresh_id(image, ids));
+    copy.folder =
+        format!("{}{}-1/", cluster_folder(image.cluster_id()), crate::plan::create_topics::fresh_id(image, ids));
     check_restored_folder(image, &copy.folder, copy.generation)?;
     changes.push(TieringChange::SetCopy(name, Some(Box::new(copy))));
     Ok(changes)
 }
 
 /// Ends the undo into `folder`. A failed one stays, so that any broker can tell its cause.
-pub(super) fn end_undo(image: &Image, folder: &str, failure: Option<String>) -> Vec<TieringChange> {
+pub(in crate::plan) fn end_undo(image: &Image, folder: &str, failure: Option<String>) -> Vec<TieringChange> {
     let found = image.tiering().copies.iter().find(|(_, copy)| copy.folder == folder);
     let Some(((name, copy), undo)) = found.zip(found.and_then(|(_, copy)| copy.running_undo())) else {
         return Vec::new();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Timestamp, TopicId};
 
-use super::Image;
 use crate::adoption::{ImportedIds, Link, ReturnStage};
+use crate::image::Image;
 use crate::item_error::ItemError;
 use crate::topic::Topic;
 

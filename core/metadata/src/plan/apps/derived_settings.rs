@@ -2,7 +2,6 @@
 
 use millrace_mutation::mutation;
 
-use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
@@ -10,11 +9,12 @@ use crate::config::{
 };
 use crate::image::Image;
 use crate::outcome::Outcome;
+use crate::plan::edit::{Configs, changed};
 use crate::topic::Topic;
 
 /// Returns the unchecked settings of `topic` after `operation`. A key that the operation names is no longer derived,
 /// unless a job of the brokers lists it in [`derived::ENTRY`].
-pub(super) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Outcome<Configs> {
+pub(in crate::plan) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Outcome<Configs> {
     let mut old = topic.overrides.clone();
     old.remove(derived::ENTRY);
     let mut new = changed(&old, operation, topic_key)?;

@@ -1,4 +1,8 @@
-//! Derives the policy of each topic.
+//! The questions that the applications ask of an image, one file for each, and the policy that they give a topic.
+
+mod adoption;
+pub(crate) mod keys;
+mod queues;
 
 use super::Image;
 use crate::topic::{Topic, TopicPolicy};

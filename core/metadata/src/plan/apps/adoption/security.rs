@@ -3,18 +3,13 @@
 use millrace_types::acl::Acl;
 use millrace_types::quota::QuotaKey;
 
-use super::{Plan, acls, change, quotas};
+use super::RefusedItems;
 use crate::entry::Change;
 use crate::image::Image;
-use crate::plan::adoption::RefusedItems;
+use crate::plan::security::{Plan, acls, change, quotas};
 use crate::security::{Quota, QuotaChange, SecurityChange, SecurityResult};
 
-pub(in crate::plan) fn copy_acls(
-    image: &Image,
-    add: Vec<Acl>,
-    remove: Vec<Acl>,
-    refused: &mut RefusedItems,
-) -> Vec<Change> {
+pub(super) fn copy_acls(image: &Image, add: Vec<Acl>, remove: Vec<Acl>, refused: &mut RefusedItems) -> Vec<Change> {
     let security = image.security();
     let name = |acl: &Acl| format!("ACL of {} on {} {}", acl.principal, acl.resource_type, acl.resource_name);
     let names = add.iter().map(name).collect();
@@ -26,7 +21,7 @@ pub(in crate::plan) fn copy_acls(
     added.chain(removed).map(Change::Security).collect()
 }
 
-pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &mut RefusedItems) -> Vec<Change> {
+pub(super) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &mut RefusedItems) -> Vec<Change> {
     let security = image.security();
     let names = wanted.iter().map(|quota| format!("quota of {}", serde_json::json!(quota.entity))).collect();
     let replace = |Quota { entity, rates }| QuotaChange {

@@ -1,0 +1,3 @@
+//! Applies the changes of the applications.
+
+pub(crate) mod adoption;

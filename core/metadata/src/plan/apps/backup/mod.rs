@@ -1,0 +1,3 @@
+//! The plans of backups, restores and undos.
+
+pub(in crate::plan) mod restore_topic;
