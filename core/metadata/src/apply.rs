@@ -13,14 +13,11 @@ use std::sync::Arc;
 
 use millrace_types::{BrokerId, START_BITS, TopicId, restoration_of};
 
-use self::apps::adoption;
-pub(crate) use self::membership::note_lost_schemas;
 use crate::broker::Broker;
 use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
 use crate::image::Image;
-use crate::image::apps::keys::is_store;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::tiering::TopicTiering;
@@ -136,7 +133,7 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             Ok(())
         }
         Change::Tiering(change) => tiering::apply(image, change),
-        Change::Adoption(change) => adoption::apply(image, change),
+        Change::Adoption(change) => apps::adoption::apply(image, change),
         Change::CreateTopic(record) => create_topic(image, record),
         Change::CreatePartitions(added) => create_partitions(image, added),
         Change::SetTarget(targets) => set_target(image, targets),
@@ -178,10 +175,10 @@ fn register(image: &mut Image, broker: &Broker) {
         let replaced = |acceptor: &Acceptor| if acceptor.broker == own.broker { own } else { *acceptor };
         image.acceptors = image.acceptors.iter().map(replaced).collect();
     }
-    // Other brokers may be restored too. Then neither `_schemas` nor the metadata shows what they have lost.
+    // Other brokers may be restored too. Then neither their topics nor the metadata show what they have lost.
     let restoration = |broker: &Broker| restoration_of(broker.incarnation);
     if restoration(broker) > image.broker(broker.id).map_or(0, restoration) {
-        note_lost_schemas(image);
+        apps::note_lost_entries(image);
     }
     let process = |broker: &Broker| (broker.directory, broker.incarnation);
     if image.broker(broker.id).map(process) != Some(process(broker)) {
@@ -277,11 +274,7 @@ fn target_done(image: &mut Image, reached: &TargetReached) -> Result<(), ApplyEr
 fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     let topic = image.remove(id).ok_or(ApplyError::NoTopic(id))?;
     Arc::make_mut(&mut image.deleted).record(id);
-    adoption::forget(image, &topic);
-    if &*topic.name == crate::SCHEMAS {
-        note_lost_schemas(image);
-    }
-    membership::note_deleted_store(image, &topic);
+    apps::note_deletion(image, &topic);
     if let Some(folder) = &topic.tiering.folder {
         tiering::purge(image, folder);
     }
@@ -303,10 +296,7 @@ fn set_named(
 
 fn set_topic_config(image: &mut Image, id: TopicId, overrides: &BTreeMap<String, String>) -> Result<(), ApplyError> {
     let mut topic = find(image, id)?;
-    // A later deletion of the topic would not show that it was a store.
-    if !is_store(overrides) {
-        membership::note_deleted_store(image, &topic);
-    }
+    apps::note_new_settings(image, &topic, overrides);
     topic.settings = TopicSettings::resolve(overrides, &image.layers());
     topic.overrides.clone_from(overrides);
     tiering::follow_overrides(image, &mut topic);

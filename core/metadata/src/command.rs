@@ -7,7 +7,7 @@ use crate::adoption::AdoptionCommand;
 use crate::broker::Broker;
 use crate::force::ForceOrder;
 use crate::identity::Acceptor;
-use crate::membership::MembershipCommand;
+use crate::membership::{Feature, MembershipCommand};
 pub use crate::new_topic::NewTopic;
 use crate::security::SecurityCommand;
 use crate::tiering::StoreReport;
@@ -55,6 +55,26 @@ pub enum Command {
     Force(Option<ForceOrder>),
     /// As `CreateTopics`, for an administrator, who may use the reserves in the pools of replicas.
     CreateTopicsInReserve(CreateTopics),
+}
+
+impl Command {
+    /// The feature that a broker needs to decode the command, unless every release can.
+    pub(crate) fn feature(&self) -> Option<Feature> {
+        match self {
+            Self::Membership(MembershipCommand::FinalizeWithout(_)) => Some(Feature::LostBrokers),
+            Self::Membership(MembershipCommand::AddWitnesses) => Some(Feature::AutomaticWitnesses),
+            Self::Membership(MembershipCommand::AddSchemaIds(_)) => Some(Feature::SchemaIdRanges),
+            Self::Membership(_) => Some(Feature::DynamicMembership),
+            Self::Security(_) => Some(Feature::Security),
+            Self::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),
+            Self::ReportStore(StoreReport::BackUpAll(_) | StoreReport::CopyBegins(..) | StoreReport::UndoEnded(..)) => {
+                Some(Feature::Undo)
+            }
+            Self::RestoreTopic(_) | Self::ReportStore(_) => Some(Feature::TieredStorage),
+            Self::Adoption(command) => Some(command.extra_feature().unwrap_or(Feature::Adoption)),
+            _ => None,
+        }
+    }
 }
 
 /// A topic to create from a folder of the remote store (rule B18).

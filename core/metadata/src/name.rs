@@ -9,6 +9,9 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// The topic in which the schema registry keeps its state, while it is on.
 pub const SCHEMAS: &str = "_schemas";
 
+/// The topics in which the cluster can keep its own state.
+pub(crate) const STATE_TOPICS: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS];
+
 /// The topic in which Kafka keeps share groups. Millrace stores nothing in it. It still counts as internal, because
 /// clients omit it from topic lists and pattern subscriptions.
 const SHARE_GROUP_STATE: &str = "__share_group_state";

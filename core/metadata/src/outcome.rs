@@ -51,6 +51,33 @@ pub enum CommandResult {
     Failed(ItemError),
 }
 
+impl CommandResult {
+    /// Returns the topics in which the command has created partitions, or may have. `id_of` looks a name up.
+    pub fn grown_topics(&self, id_of: impl Fn(&str) -> Option<TopicId>) -> Vec<TopicId> {
+        match self {
+            Self::CreatedTopics(items) => {
+                items.iter().filter_map(|(_, outcome)| outcome.as_ref().ok().map(|topic| topic.id)).collect()
+            }
+            Self::CreatedPartitions(items) => {
+                items.iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| id_of(name)).collect()
+            }
+            Self::InternalTopic { id, .. } => vec![*id],
+            Self::DeletedTopics(_)
+            | Self::AlteredReassignments(_)
+            | Self::FinishedReassignment
+            | Self::SetConfigs(_)
+            | Self::Registered
+            | Self::AcceptorsSet
+            | Self::Force(_)
+            | Self::Membership(_)
+            | Self::Security(_)
+            | Self::StoreReported
+            | Self::Adoption(_)
+            | Self::Failed(_) => Vec::new(),
+        }
+    }
+}
+
 /// A topic that was created, or that would have been if `validate_only` were not set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedTopic {

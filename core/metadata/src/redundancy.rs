@@ -1,6 +1,6 @@
 //! Finds the internal topics that have fewer replicas than they should (membership J15).
 //!
-//! While `__consumer_offsets`, `__transaction_state` or the schema registry's `_schemas` has fewer replicas than
+//! While a topic with the cluster's own state, such as `__consumer_offsets`, has fewer replicas than
 //! configured, the reachable broker with the lowest id submits `EnsureInternalTopic`. The metadata log then plans
 //! ordinary reassignments, placed as by a rebalance. The aim is the configured replication factor, or the number of
 //! brokers that store data if that is lower. That many brokers must be reachable. If a rack has no reachable data
@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
+use crate::name::STATE_TOPICS;
 use crate::topic::{Assignment, Topic};
 
 /// An internal topic with fewer replicas than its configured replication factor.
@@ -31,6 +31,9 @@ pub struct ShortTopic {
 #[must_use]
 pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
     let brokers = image.staying_brokers().count();
+    if brokers <= 1 {
+        return Vec::new();
+    }
     let short = |name: &'static str| {
         let partitions = &image.topic(name)?.partitions;
         let replicas = partitions.iter().map(|known| known.replicas.len()).min()?;
@@ -41,7 +44,7 @@ pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
         let has_witness = replicas >= image.data_brokers().count() && partitions.iter().all(|it| it.witness.is_some());
         (replicas < factor && !has_witness).then_some(ShortTopic { name, replicas, factor, aim })
     };
-    [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS].into_iter().filter(|_| brokers > 1).filter_map(short).collect()
+    STATE_TOPICS.into_iter().filter_map(short).collect()
 }
 
 impl ShortTopic {
@@ -82,7 +85,7 @@ mod tests {
 
     use super::*;
     use crate::image::tests::{broker, image};
-    use crate::{Broker, BrokerRole, Change, Entry, TopicRecord, apply};
+    use crate::{Broker, BrokerRole, CONSUMER_OFFSETS, Change, Entry, TopicRecord, apply};
 
     #[test]
     fn two_replicas_and_a_witness_are_enough_for_two_data_brokers() {

@@ -157,7 +157,12 @@ impl Tiering {
     /// Whether the cluster needs its store.
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.topics > 0 || !self.purges.is_empty() || self.backs_up_all
+        self.has_uploads() || !self.purges.is_empty()
+    }
+
+    /// Whether some topic has a folder, or each is to get one.
+    pub(crate) const fn has_uploads(&self) -> bool {
+        self.topics > 0 || self.backs_up_all
     }
 }
 

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
-use crate::topic::Topic;
 
 /// How many removed brokers are remembered, so that their data directories can be refused. A broker that has dropped
 /// off this list could join again as an empty broker.
@@ -15,13 +13,6 @@ const MAX_REMOVED: usize = 1_024;
 
 /// The number of ended operations that operators can look up.
 const MAX_ENDED: usize = 32;
-
-/// The number of deleted key-value stores whose names are remembered.
-const MAX_DELETED_STORES: usize = 256;
-
-/// The most generations by which a store begins above the cluster's. Each costs its partitions four segments, so a name
-/// that is deleted again and again starts over.
-const MAX_STORE_GENERATIONS: u32 = 32;
 
 /// Applies one change.
 ///
@@ -106,27 +97,7 @@ pub(super) fn note_finished_move(image: &mut Image, number: u64) {
     }
 }
 
-/// Remembers that the registry may have lost schemas, since records in other topics may still carry their ids.
-#[mutation(RepeatIdsOfLostSchemas)]
-pub(crate) fn note_lost_schemas(image: &mut Image) {
-    if image.membership.supports(Feature::SchemaIdRanges) {
-        Arc::make_mut(&mut image.membership).schema_ids.lose_all();
-    }
-}
-
-/// Remembers the end of a key-value store, since clients may still hold its tokens (rule C10).
-#[mutation(RepeatTokensOfDeletedStore)]
-pub(super) fn note_deleted_store(image: &mut Image, deleted: &Topic) {
-    if let Some(next) = image.successor_generation(deleted) {
-        let stores = &mut Arc::make_mut(&mut image.membership).deleted_stores;
-        stores.retain(|(name, _)| **name != *deleted.name);
-        if next <= image.tiering.generation + MAX_STORE_GENERATIONS {
-            push_bounded(stores, (deleted.name.to_string(), next), MAX_DELETED_STORES);
-        }
-    }
-}
-
-fn push_bounded<T>(list: &mut Vec<T>, item: T, max: usize) {
+pub(super) fn push_bounded<T>(list: &mut Vec<T>, item: T, max: usize) {
     list.push(item);
     list.drain(..list.len().saturating_sub(max));
 }

@@ -9,7 +9,8 @@ use super::{ApplyError, find};
 use crate::config::{TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::tiering::{Folder, TieringChange, TopicTiering, cluster_folder};
+use crate::name::holds_state;
+use crate::tiering::{Folder, MAX_PURGES, Tiering, TieringChange, TopicTiering, cluster_folder};
 use crate::topic::Topic;
 
 pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), ApplyError> {
@@ -64,6 +65,20 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
     Ok(())
 }
 
+impl Tiering {
+    /// Whether `topic` must get a folder, or give its folder up.
+    #[must_use]
+    pub fn is_folder_due(&self, topic: &Topic) -> bool {
+        let is_tiered = is_tiered(&topic.overrides);
+        let is_backed_up = self.backs_up_all && !holds_state(&topic.name);
+        // Compaction waits for uploads, so a store that nobody has reached must give no folder.
+        let may_begin = self.store_id.is_some() && self.purges.len() < MAX_PURGES;
+        // The replicas of a restored topic may still need its folder.
+        let is_needless = |folder: &Folder| !is_tiered && !is_backed_up && !folder.is_restored;
+        topic.tiering.folder.as_deref().map_or(is_tiered || (is_backed_up && may_begin), is_needless)
+    }
+}
+
 /// Creates or gives up the folder of a topic as its overrides require, and completes its settings.
 pub(super) fn follow_overrides(image: &mut Image, topic: &mut Topic) {
     let was_tiered = image.topic_by_id(topic.id).is_some_and(|old| is_tiered(&old.overrides));
@@ -88,8 +103,10 @@ fn forget_unused_store(image: &mut Image) {
     let keeps_points = image.membership().supports(Feature::Undo);
     if image.tiering.topics == 0 && !image.tiering.backs_up_all {
         let tiering = Arc::make_mut(&mut image.tiering);
-        let id = tiering.store_id.take().filter(|_| keeps_points);
-        tiering.first_store_id = tiering.first_store_id.or(id);
+        let id = tiering.store_id.take();
+        if keeps_points {
+            tiering.first_store_id = tiering.first_store_id.or(id);
+        }
     }
 }
 

@@ -13,9 +13,7 @@ use millrace_mutation::mutation;
 
 use crate::command::Command;
 use crate::identity::{Proposal, Proposer};
-use crate::membership::{Feature, MembershipCommand};
 use crate::outcome::CommandResult;
-use crate::tiering::StoreReport;
 
 use super::codec::forward_fits;
 use super::core::Log;
@@ -54,21 +52,7 @@ impl Log {
     /// drop the whole batch (membership U2).
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
-        let feature = |command: &Command| match command {
-            Command::Membership(MembershipCommand::FinalizeWithout(_)) => Some(Feature::LostBrokers),
-            Command::Membership(MembershipCommand::AddWitnesses) => Some(Feature::AutomaticWitnesses),
-            Command::Membership(MembershipCommand::AddSchemaIds(_)) => Some(Feature::SchemaIdRanges),
-            Command::Membership(_) => Some(Feature::DynamicMembership),
-            Command::Security(_) => Some(Feature::Security),
-            Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),
-            Command::ReportStore(
-                StoreReport::BackUpAll(_) | StoreReport::CopyBegins(..) | StoreReport::UndoEnded(..),
-            ) => Some(Feature::Undo),
-            Command::RestoreTopic(_) | Command::ReportStore(_) => Some(Feature::TieredStorage),
-            Command::Adoption(command) => Some(command.extra_feature().unwrap_or(Feature::Adoption)),
-            _ => None,
-        };
-        commands.iter().filter_map(feature).all(|feature| self.head.membership().supports(feature))
+        commands.iter().filter_map(Command::feature).all(|feature| self.head.membership().supports(feature))
     }
 
     pub(super) fn on_forward(&mut self, from: Proposer, id: u64, slot: u64, number: u64, commands: Vec<Command>) {

@@ -1,22 +1,18 @@
 //! `CreateTopics`: checks names, placement and configuration of new topics.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_types::{BrokerId, ErrorCode, TopicId};
 
+use super::apps::{self, NewTopicSettings};
 use super::limits::Limits;
 use super::manual::{check_replicas, too_few_brokers};
 use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
-use crate::config::{
-    DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS, QUEUE_NAMES, SHARE_TOPICS, derived, escape_queue_name,
-    protects_jobs,
-};
+use crate::config::{DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
-use crate::membership::Feature;
 use crate::name::{check_topic_name, holds_state, is_reserved};
 use crate::named::{ByCollidingName, ByName};
 use crate::outcome::{CommandResult, CreatedTopic, ItemError, Outcome};
@@ -60,7 +56,7 @@ pub(super) fn plan<'a>(
             }
         }
     }
-    super::tiering::above_lost_cluster(image, CommandPlan::new(changes, CommandResult::CreatedTopics(results)))
+    apps::above_lost_cluster(image, CommandPlan::new(changes, CommandResult::CreatedTopics(results)))
 }
 
 /// The topics of the command that are accepted so far.
@@ -69,34 +65,32 @@ pub(super) struct Draft<'a> {
     /// The topic names accepted so far that contain `.` or `_`, and so could collide with another name.
     names: BTreeSet<ByCollidingName>,
     pub(super) partitions: usize,
-    /// A restore or a link may also create the topic of the schema registry.
+    /// Whether the topics are copies of existing ones. These bring their settings, and may have any name.
     is_copy: bool,
-    /// A restore or a link has none, since its topics exist already.
+    /// Copies have none, since their originals exist already.
     limits: Option<Limits<'a>>,
-    /// The queues that list each name in `share.topics`.
-    queues: OnceCell<BTreeMap<String, Vec<&'a str>>>,
-}
-
-fn readers(image: &Image) -> BTreeMap<String, Vec<&str>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
-    let is_supported = image.membership().supports(Feature::SlowJobs);
-    for (id, own) in image.group_configs().iter().filter(|(_, own)| is_supported && protects_jobs(own)) {
-        for name in SHARE_TOPICS.set_in(own).unwrap_or_default() {
-            all.entry(name).or_default().push(id.as_str());
-        }
-    }
-    all
+    settings: NewTopicSettings<'a>,
 }
 
 impl<'a> Draft<'a> {
-    /// A draft for topics that are restored or mirrored.
+    /// A draft for copies of topics that exist elsewhere, or have existed.
     pub(super) const fn of_copies(image: &'a Image) -> Self {
-        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None, queues: OnceCell::new() }
+        Self {
+            image,
+            names: BTreeSet::new(),
+            partitions: 0,
+            is_copy: true,
+            limits: None,
+            settings: NewTopicSettings::new(image),
+        }
     }
 
     pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
         self.check_name(&topic.name)?;
-        let overrides = self.with_queues(&topic.name, configs(&topic, self.image)?);
+        let mut overrides = configs(&topic, self.image)?;
+        if !self.is_copy {
+            overrides = self.settings.complete(&topic.name, overrides);
+        }
         let partitions = if topic.assignments.is_empty() {
             self.placed(&topic, self.image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS))?
         } else {
@@ -122,21 +116,6 @@ impl<'a> Draft<'a> {
         Ok((record, created))
     }
 
-    /// Names the queues that await the topic, so that retention spares even its first jobs.
-    fn with_queues(&self, name: &str, overrides: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        // A copy brings its own `queue.names`.
-        let all = self.queues.get_or_init(|| if self.is_copy { BTreeMap::new() } else { readers(self.image) });
-        let queues = all.get(name).into_iter().flatten().filter(|id| self.image.may_bind(id, name, &overrides));
-        let names: Vec<_> = queues.map(|id| escape_queue_name(id)).collect();
-        if names.is_empty() {
-            return overrides;
-        }
-        let mut named = overrides.clone();
-        derived::add(&mut named, QUEUE_NAMES.name, &names.join(","));
-        // Too many queues must not prevent the creation. `queue describe` reports those that a topic lacks.
-        topic_config::check(name, named, self.image).unwrap_or(overrides)
-    }
-
     fn check_name(&self, name: &str) -> Result<(), ItemError> {
         check_topic_name(name).map_err(|text| ItemError::new(ErrorCode::InvalidTopicException, text))?;
         if is_reserved(name) {
@@ -148,13 +127,7 @@ impl<'a> Draft<'a> {
             return Err(ItemError::new(ErrorCode::TopicAlreadyExists, text));
         }
         if !self.is_copy {
-            internal_config::check_not_of_registry(self.image, name)?;
-            if self.image.tiering().copies.get(name).is_some_and(|copy| copy.running_undo().is_some()) {
-                return Err(ItemError::new(
-                    ErrorCode::TopicAlreadyExists,
-                    format!("Topic '{name}' is being restored."),
-                ));
-            }
+            apps::check_new_name(self.image, name)?;
         }
         let here = || self.names.get(&ByCollidingName(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);

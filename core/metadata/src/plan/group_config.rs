@@ -4,12 +4,12 @@ use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::ErrorCode;
 use millrace_types::acl::ResourceType;
 
+use super::apps;
 use super::edit::{Configs, changed, invalid};
 use crate::command::ConfigOperation;
-use crate::config::{BrokerConfig, Share, check_queue_limits, derived, group_key, is_queue_key};
+use crate::config::{BrokerConfig, Share, derived, group_key};
 use crate::entry::Change;
 use crate::image::Image;
-use crate::membership::Feature;
 use crate::outcome::ItemError;
 
 /// The most places for the configurations of groups. Kafka has no limit, but every broker holds them in memory.
@@ -89,8 +89,7 @@ pub(super) fn plan(
     if overrides == *current {
         return Ok(None);
     }
-    check_queue_limits(&overrides, &image.layers(), image.membership().supports(Feature::SlowJobs))
-        .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
+    apps::check_group_settings(&overrides, image)?;
     let more = places_of(name, &overrides).saturating_sub(places_of(name, current));
     if more > 0
         && let Err(Full { owner, held, size, .. }) =
@@ -103,7 +102,7 @@ pub(super) fn plan(
 }
 
 /// Returns the normalized settings of a group after `operation`. A derived key that the operation does not name stays
-/// while the group is a queue.
+/// while an application needs it.
 pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperation) -> Result<Configs, ItemError> {
     let mut old = current.clone();
     old.remove(derived::ENTRY);
@@ -118,10 +117,7 @@ pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperati
         let row = group_key(key).ok_or_else(|| invalid(&format!("Unknown group config name: {key}")))?;
         *value = row.normalize(value).map_err(|error| invalid(&error.to_string()))?;
     }
-    super::apps::queues::settings::check_group(&mut new, image)?;
-    if !new.keys().any(|key| is_queue_key(key)) {
-        new.retain(|key, _| !marked.contains(key));
-    }
+    apps::complete_group_settings(&mut new, &marked, image)?;
     derived::mark(&mut new, marked);
     Ok(new)
 }

@@ -8,21 +8,20 @@ use std::collections::BTreeMap;
 
 use millrace_types::ErrorCode;
 
+use super::apps;
 use crate::config::{CLEANUP_POLICY, COMPRESSION_TYPE, Defaults, FLUSH_MESSAGES, MIN_INSYNC_REPLICAS, SEGMENT_BYTES};
-use crate::image::Image;
-use crate::name::{SCHEMAS, TRANSACTION_STATE, holds_state};
+use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::ItemError;
 
 /// Returns the settings that the internal topic `name` must keep.
 ///
 /// A coordinator sends markers once its decision is committed. `__transaction_state` therefore flushes every record, or
 /// a power loss could erase a decision that some partitions have carried out (transactions T1).
-/// So does `_schemas`, or a power loss could free an id that records already carry.
 pub(super) fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
     match name {
-        TRANSACTION_STATE | SCHEMAS => &[(CLEANUP_POLICY.name, "compact"), (FLUSH_MESSAGES.name, "1")],
+        TRANSACTION_STATE => &[(CLEANUP_POLICY.name, "compact"), (FLUSH_MESSAGES.name, "1")],
         _ if holds_state(name) => &[(CLEANUP_POLICY.name, "compact")],
-        _ => &[],
+        _ => apps::own_topic(name).map_or(&[], |own| own.fixed_settings),
     }
 }
 
@@ -36,15 +35,6 @@ pub(super) fn check_fixed(name: &str, overrides: &BTreeMap<String, String>) -> R
         )),
         None => Ok(()),
     }
-}
-
-/// Refuses a client's change of the topic that the schema registry owns.
-pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), ItemError> {
-    if !image.defaults().is_of_registry(name) {
-        return Ok(());
-    }
-    let text = format!("Topic '{name}' belongs to the schema registry. Clients cannot change it while that is on.");
-    Err(ItemError::new(ErrorCode::InvalidTopicException, text))
 }
 
 /// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come

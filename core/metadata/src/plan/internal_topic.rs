@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 
 use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
-use super::{CommandPlan, create_topics, manual, topic_config};
+use super::{CommandPlan, apps, create_topics, manual, topic_config};
 use crate::config::{
     MIN_INSYNC_REPLICAS, OFFSETS_TOPIC_REPLICATION_FACTOR, SEGMENT_BYTES, TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
 };
@@ -15,7 +15,7 @@ use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Feature, Move, Operation, OperationKind};
 use crate::moves::{Load, Planner, UnreachableBrokers};
-use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, holds_state, is_internal};
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::ByName;
 use crate::outcome::CommandResult;
 use crate::placement::{Placement, Witnesses, place};
@@ -29,25 +29,25 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> CommandPlan
         let code = ErrorCode::UnknownTopicOrPartition;
         return CommandPlan::refused(code, "This cluster does not use the topic.");
     }
-    if !holds_state(name) && !image.defaults().is_of_registry(name) {
+    if !image.defaults().is_of_cluster(name) {
         return CommandPlan::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
     }
     if name == TRANSACTION_STATE && !image.membership().supports(Feature::Transactions) {
         let text = "Transactions need a finalized upgrade. Upgrade all brokers, then run `millrace cluster finalize`.";
         return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
     }
-    if name == SCHEMAS && !image.membership().supports(Feature::Compaction) {
+    // Only the topics of coordinators may be compacted before the upgrade is finalized.
+    if !holds_state(name) && !image.membership().supports(Feature::Compaction) {
         return CommandPlan::refused(ErrorCode::UnsupportedVersion, topic_config::NOT_FINALIZED);
     }
     if let Some(topic) = image.topic(name) {
         let result = CommandResult::InternalTopic { id: topic.id, partitions: topic.partition_count() };
-        return CommandPlan::new(adopt(topic).into_iter().chain(raise(image, topic)).collect(), result);
+        return CommandPlan::new(fix_settings(topic).into_iter().chain(raise(image, topic)).collect(), result);
     }
     let defaults = image.defaults();
     let count = match name {
         TRANSACTION_STATE => defaults.transaction_topic_partitions,
-        SCHEMAS => 1,
-        _ => defaults.offsets_topic_partitions,
+        _ => apps::own_topic(name).map_or(defaults.offsets_topic_partitions, |own| own.partitions),
     };
     let key = match name {
         TRANSACTION_STATE => TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
@@ -78,11 +78,14 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> CommandPlan
 }
 
 /// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an
-/// ordinary topic. A mirror keeps the settings of its source.
-fn adopt(topic: &Topic) -> Option<Change> {
+/// ordinary topic.
+fn fix_settings(topic: &Topic) -> Option<Change> {
+    if !apps::has_own_settings(topic) {
+        return None;
+    }
     let mut overrides = topic.overrides.clone();
     overrides.extend(fixed_configs(&topic.name).iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    (overrides != topic.overrides && !topic.is_mirror()).then_some(Change::SetTopicConfig { id: topic.id, overrides })
+    (overrides != topic.overrides).then_some(Change::SetTopicConfig { id: topic.id, overrides })
 }
 
 /// Reassigns the partitions of an internal topic that have too few replicas, if enough brokers are reachable (membership

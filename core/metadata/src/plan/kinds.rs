@@ -6,17 +6,15 @@ use std::collections::BTreeMap;
 
 use millrace_types::ErrorCode;
 
-use super::apps::adoption;
+pub use super::apps::keys::LOCKS;
+use super::apps::{adoption, keys, queues, registry};
 use super::edit::invalid;
-use super::{internal_config, limits, stakes, tiering};
-use crate::config::{CLEANUP_POLICY, QUEUE_GUARD_ENABLE, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
+use super::{internal_config, limits};
+use crate::config::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::{ItemError, Outcome};
 use crate::topic::Topic;
-
-/// The store that `millrace lock` creates on its first use, also under a team's prefix.
-pub const LOCKS: &str = "millrace-locks";
 
 /// The things that a client can ask of an existing topic, reads aside.
 #[derive(Debug, Clone, Copy)]
@@ -51,9 +49,17 @@ pub enum Request<'a> {
 /// # Errors
 /// The first refusal, with its reason.
 pub fn check(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    [internal, of_registry, mirror, compacted, tiered, with_keys, with_jobs, under_rules]
-        .iter()
-        .try_for_each(|kind| kind(image, topic, request))
+    let kinds = [
+        internal,
+        registry::check_request,
+        adoption::check_request,
+        compacted,
+        tiered,
+        keys::check_request,
+        queues::check_request,
+        under_rules,
+    ];
+    kinds.iter().try_for_each(|kind| kind(image, topic, request))
 }
 
 fn internal(_: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
@@ -77,27 +83,6 @@ fn internal(_: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
         _ => return Ok(()),
     };
     Err(ItemError::new(ErrorCode::InvalidTopicException, text))
-}
-
-fn of_registry(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    match request {
-        Request::Configure(new) if tiering::is_only_change(&topic.overrides, new) => Ok(()),
-        Request::Delete | Request::AddPartitions if topic.is_mirror() => Ok(()),
-        Request::Produce { is_broker: false } | Request::AddPartitions | Request::Delete | Request::Configure(_) => {
-            internal_config::check_not_of_registry(image, &topic.name)
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Only the source changes a mirror (rule E7).
-fn mirror(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    match request {
-        _ if !topic.is_mirror() => Ok(()),
-        Request::Delete | Request::Inherit { .. } => Ok(()),
-        Request::Configure(overrides) => adoption::check_own_keys(image, topic, overrides),
-        _ => Err(image.mirror_refusal(topic)),
-    }
 }
 
 fn compacted(_: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
@@ -134,53 +119,6 @@ fn tiered(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
     }
 }
 
-fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    const UNREADABLE: &str = "without compact in cleanup.policy, its keys could not be read any more";
-    let old = &topic.settings;
-    let (code, cause) = match request {
-        _ if !has_keys(old, topic.is_tiered()) => return Ok(()),
-        Request::AddPartitions => {
-            (ErrorCode::InvalidPartitions, "clients would send a key to another partition, where a held lock is free")
-        }
-        Request::Delete if topic.name.ends_with(LOCKS) && !topic.is_mirror() => {
-            (ErrorCode::PolicyViolation, "the next lock would create it anew, with all held locks free")
-        }
-        Request::Inherit { compacts: false } if old.compact && inherits_policy(topic) => {
-            let text = format!("Topic '{}' is a store: {UNREADABLE}. Set its own cleanup.policy first.", topic.name);
-            return Err(ItemError::new(ErrorCode::InvalidRequest, text));
-        }
-        Request::Configure(overrides) => match TopicSettings::resolve(overrides, &image.layers()) {
-            new if new.conditional_bytes.is_none_or(|bytes| bytes == 0) => return Ok(()),
-            new if old.compact && !new.compact => (ErrorCode::InvalidConfig, UNREADABLE),
-            new if has_keys(&new, is_tiered(overrides)) => return Ok(()),
-            _ => (
-                ErrorCode::InvalidConfig,
-                "with tiered storage and without compaction, its old keys would not be on the disk",
-            ),
-        },
-        _ => return Ok(()),
-    };
-    let name = &topic.name;
-    let text =
-        format!("Topic '{name}' has conditions on keys: {cause}. Set conditional.append.max.bytes=0 to give them up.");
-    Err(ItemError::new(code, text))
-}
-
-/// Compaction would also drop the jobs to come. The requests that harm only present ones are in [`stakes`].
-fn with_jobs(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    let Request::Configure(overrides) = request else { return Ok(()) };
-    let new = TopicSettings::resolve(overrides, &image.layers());
-    let has_jobs = new.queues.iter().any(|id| image.is_queue(id));
-    if has_jobs && new.compact && !topic.settings.compact && stakes::is_guarded(image, overrides) {
-        return Err(invalid(&format!(
-            "Topic '{}' holds the jobs of a queue: compaction would drop each job whose key has a later one. To force \
-             the change, set {QUEUE_GUARD_ENABLE}=false too.",
-            topic.name
-        )));
-    }
-    Ok(())
-}
-
 fn under_rules(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
     match request {
         Request::Delete | Request::DeleteRecords { passes_corruption: false } => {
@@ -193,12 +131,6 @@ fn under_rules(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()
     }
 }
 
-fn inherits_policy(topic: &Topic) -> bool {
+pub(super) fn inherits_policy(topic: &Topic) -> bool {
     !topic.overrides.contains_key(CLEANUP_POLICY.name)
-}
-
-/// Whether the replicas know the last record of each key. Only a compacted topic keeps its whole log on the disk when it
-/// is tiered (rule B17).
-fn has_keys(settings: &TopicSettings, is_tiered: bool) -> bool {
-    settings.conditional_bytes.is_some_and(|bytes| bytes > 0) && (settings.compact || !is_tiered)
 }

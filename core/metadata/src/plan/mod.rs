@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_types::ErrorCode;
 
 pub use self::apps::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
+pub(crate) use self::apps::own_topic_with_key;
 pub use self::apps::queues::stakes;
 pub use self::brokers::outdated_brokers;
 pub(crate) use self::internal_config::configs as internal_configs;
@@ -104,7 +105,7 @@ fn plan_command(image: &Image, ids: &mut TopicIds, command: Command) -> CommandP
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),
         Command::Force(_) => CommandPlan::refused(ErrorCode::InvalidRequest, "No entry can force the metadata log."),
         Command::EnsureInternalTopic { name } => {
-            tiering::above_lost_cluster(image, internal_topic::plan(image, ids, &name))
+            apps::above_lost_cluster(image, internal_topic::plan(image, ids, &name))
         }
     }
 }

@@ -2,9 +2,8 @@
 
 use millrace_types::{BrokerId, ErrorCode};
 
-use super::apps::adoption;
 use super::edit::{Configs, changed};
-use super::{CommandPlan, client_metrics, duplicates, group_config, kinds, topic_config};
+use super::{CommandPlan, apps, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::broker::Broker;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
@@ -75,7 +74,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
 
 /// The checked settings of `topic` after `operation`.
 pub(super) fn overrides(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Result<Configs, ItemError> {
-    let wanted = super::apps::derived_settings::wanted(image, topic, operation)?;
+    let wanted = apps::edit_topic_settings(image, topic, operation)?;
     let overrides = topic_config::check(&topic.name, wanted, image)?;
     kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
     Ok(overrides)
@@ -198,8 +197,6 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         );
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
-    if key.starts_with("adopt.") && !image.membership().supports(Feature::Adoption) {
-        return Err(ItemError::new(ErrorCode::InvalidRequest, adoption::NOT_FINALIZED));
-    }
+    apps::check_broker_key(key, image)?;
     Ok(value)
 }

@@ -1,31 +1,20 @@
 //! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans the reports about the store.
 
-use millrace_mutation::mutation;
-use millrace_types::shell::fill;
 use millrace_types::{BrokerId, ErrorCode};
 
-use super::CommandPlan;
-use super::apps::backup::restore_topic::{self, MAX_GENERATION};
 use super::edit::{Configs, invalid};
-use crate::broker::Broker;
+use super::{CommandPlan, apps};
 use crate::config::{
-    CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_BACKUP_ALL_ENABLE,
-    REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived,
-    is_tiered,
+    CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS,
+    RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, derived, is_tiered,
 };
 use crate::entry::Change;
 use crate::image::Image;
-use crate::membership::{Feature, OperationKind};
-use crate::name::{SCHEMAS, holds_state};
+use crate::membership::Feature;
+use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{Folder, MAX_PURGES, StoreReport, TieringChange, TieringRecord};
-use crate::topic::Topic;
+use crate::tiering::{MAX_PURGES, StoreReport, TieringChange};
 use crate::topic_ids::TopicIds;
-
-/// The most topics that get or lose their folder in one entry.
-const FOLDERS_PER_ENTRY: usize = 1_000;
-/// The most topics for which a refusal has a command.
-const NAMED_TOPICS: usize = 3;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
@@ -64,44 +53,8 @@ pub(super) fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
         .map_or(Ok(()), |text| Err(invalid(&format!("{text}."))))
 }
 
-/// Refuses an operation that would let brokers without a store lead partitions whose records are uploaded. A drain or a
-/// heal passes, as does the removal of a lost broker, since they keep partitions available.
-pub(super) fn check_operation(image: &Image, kind: OperationKind) -> Outcome<()> {
-    let mut lacking = image.brokers_without_store();
-    let gives_away = |id: BrokerId| {
-        let has_store = |broker: &Broker| broker.holds_data() && !broker.policy.contains_key(Broker::NO_STORE);
-        image.broker(id).is_some_and(has_store) && !image.is_unreachable(id)
-    };
-    match kind {
-        OperationKind::Rebalance { .. } => {}
-        OperationKind::Decommission { broker, .. } if gives_away(broker) => {}
-        OperationKind::Replace { old, new } if gives_away(old) => lacking.retain(|id| *id == new),
-        _ => return Ok(()),
-    }
-    let text = lack(&lacking, "so restore points and tiering would leave the moved partitions out");
-    text.filter(|_| image.wants_uploads()).map_or(Ok(()), |text| {
-        Err(ItemError::new(ErrorCode::PolicyViolation, format!("{text}. {}", end_of_uploads(image))))
-    })
-}
-
-/// Tells how the cluster can do without its store. A restore point tiers the key-value stores and the schemas by itself,
-/// so the operator may not know of any tiered topic.
-fn end_of_uploads(image: &Image) -> String {
-    if let Some(topic) = image.topic_that_needs_store() {
-        return format!("Topic '{}' needs the store.", topic.name);
-    }
-    let off = "`millrace cluster config --set remote.backup.all.enable=false`";
-    let alter =
-        "`millrace topic alter TOPIC --set remote.storage.enable=false --set remote.log.delete.on.disable=true`";
-    let mut tiered = image.topics().filter(|topic| topic.is_tiered());
-    let mut steps = Vec::from_iter(image.layers().get(REMOTE_BACKUP_ALL_ENABLE).then(|| off.to_owned()));
-    steps.extend(tiered.by_ref().take(NAMED_TOPICS).map(|topic| fill(alter, &[("TOPIC", &topic.name)])));
-    steps.extend(tiered.next().map(|_| "the same for the other tiered topics".to_owned()));
-    format!("Or end the backups, which keeps all records on the disks: {}.", steps.join(", and "))
-}
-
 /// Names the `brokers` without a store, the `consequence` and the remedy. `None` if there are none.
-fn lack(brokers: &[BrokerId], consequence: &str) -> Option<String> {
+pub(super) fn lack(brokers: &[BrokerId], consequence: &str) -> Option<String> {
     let list = brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let subject = match brokers {
         [] => return None,
@@ -157,90 +110,23 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
     !old.iter().chain(new).all(|pair| is_other(&pair)) && old.iter().filter(is_other).eq(new.iter().filter(is_other))
 }
 
-/// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
-/// had them after its last restore point, and their numbers must not repeat (rule B21). Nor must the tokens of a
-/// deleted store.
-#[mutation(RepeatNumbersOfLostTopic => planned)]
-pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> CommandPlan {
-    let restored = image.tiering().generation;
-    if let Some(entry) = &mut planned.entry {
-        let numbered = entry.changes.iter().filter_map(|change| match change {
-            Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, restored)),
-            Change::CreateTopic(topic) => {
-                // A topic with the name of a deleted store may get its conditions only later.
-                let of_name = image.membership().store_generation(&topic.name).min(MAX_GENERATION);
-                let is_numbered = of_name > 0 || CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides);
-                is_numbered.then_some((topic.id, of_name.max(restored)))
-            }
-            _ => None,
-        });
-        let raised: Vec<_> = numbered
-            .filter(|(_, generation)| *generation > 0)
-            .map(|(id, generation)| Change::Tiering(TieringChange::SetGeneration(id, generation)))
-            .collect();
-        entry.changes.extend(raised);
-    }
-    planned
-}
-
 pub(super) fn report(image: &Image, ids: &mut TopicIds, report: StoreReport) -> CommandPlan {
     let tiering = image.tiering();
     let change = match report {
-        StoreReport::Restored(_) if !image.membership().supports(Feature::RestorePoints) => {
-            let text = "A restore needs a finalized upgrade: run `millrace cluster finalize`.";
-            return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
+        StoreReport::Marked(id) => {
+            (tiering.is_used() && tiering.store_id.is_none()).then_some(TieringChange::SetStore(id))
         }
-        StoreReport::BackUpAll(_) | StoreReport::CopyBegins(..) if !image.membership().supports(Feature::Undo) => {
-            let text = "This needs a finalized upgrade: run `millrace cluster finalize`.";
-            return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
+        StoreReport::Emptied(path, at) => {
+            tiering.purges.contains_key(&path).then_some(TieringChange::SetPurge(path, Some(at)))
         }
-        StoreReport::BackUpAll(is_on) if is_on != tiering.backs_up_all => Some(TieringChange::SetBackUpAll(is_on)),
-        StoreReport::BackUpAll(_) => {
-            let due = image.topics().filter(|topic| tiering.is_folder_due(topic));
-            let followed = due.take(FOLDERS_PER_ENTRY).map(|topic| TieringChange::FollowBackUpAll(topic.id));
-            return reported(followed.chain(image.stranded_topics().take(FOLDERS_PER_ENTRY).flat_map(give_up_folder)));
+        StoreReport::Purged(path) => {
+            tiering.purges.get(&path).is_some_and(Option::is_some).then_some(TieringChange::EndPurge(path))
         }
-        StoreReport::CopyBegins(name, copy) => {
-            let planned = restore_topic::begin_copy(image, ids, name, *copy);
-            return planned.map_or_else(|error| CommandPlan::new(Vec::new(), CommandResult::Failed(error)), reported);
-        }
-        StoreReport::UndoEnded(folder, failure) => return reported(restore_topic::end_undo(image, &folder, failure)),
-        StoreReport::Restored(generation) if generation > MAX_GENERATION => {
-            return CommandPlan::refused(
-                ErrorCode::InvalidRequest,
-                "The store has used up the generations of restores.",
-            );
-        }
-        StoreReport::Restored(generation) => {
-            Some(TieringChange::SetRestored(generation.max(tiering.generation).max(1), true))
-        }
-        StoreReport::RestoreEnded if tiering.is_restoring => {
-            let unfinished = tiering.copies.iter().filter(|(_, copy)| copy.undo.is_none());
-            let ends = unfinished.flat_map(|(name, copy)| {
-                [TieringChange::SetPurge(copy.folder.clone(), None), TieringChange::SetCopy(name.clone(), None)]
-            });
-            return reported(ends.chain([TieringChange::SetRestored(tiering.generation, false)]));
-        }
-        StoreReport::Marked(id) if tiering.is_used() && tiering.store_id.is_none() => Some(TieringChange::SetStore(id)),
-        StoreReport::Emptied(path, at) if tiering.purges.contains_key(&path) => {
-            Some(TieringChange::SetPurge(path, Some(at)))
-        }
-        StoreReport::Purged(path) if tiering.purges.get(&path).is_some_and(Option::is_some) => {
-            Some(TieringChange::EndPurge(path))
-        }
-        _ => None,
+        other => return apps::report_store(image, ids, other),
     };
     reported(change)
 }
 
-/// Turns the folder of a restored topic into an ordinary one, which ends because backups are off.
-fn give_up_folder(topic: &Topic) -> [TieringChange; 2] {
-    let folder = topic.tiering.folder.clone().map(|folder| Box::new(Folder { is_restored: false, ..*folder }));
-    let record =
-        TieringRecord { folder, gone_folder: topic.tiering.gone_folder, first_generation: topic.first_generation };
-    [TieringChange::SetTopic(topic.id, record), TieringChange::FollowBackUpAll(topic.id)]
-}
-
-fn reported(changes: impl IntoIterator<Item = TieringChange>) -> CommandPlan {
+pub(super) fn reported(changes: impl IntoIterator<Item = TieringChange>) -> CommandPlan {
     CommandPlan::new(changes.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use super::apps;
 use super::edit::invalid;
 use crate::config::{
-    CLEANUP_POLICY, COMPRESSION_LZ4_LEVEL, COMPRESSION_TYPE, CONDITIONAL_APPEND_ENABLE, Compression, ConfigError,
-    DELETE_RETENTION_MS, INTERNAL_SEGMENT_BYTES, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO,
-    MIN_COMPACTION_LAG_MS, RETENTION_BYTES, derived, list, topic_key,
+    CLEANUP_POLICY, COMPRESSION_LZ4_LEVEL, COMPRESSION_TYPE, Compression, ConfigError, DELETE_RETENTION_MS,
+    INTERNAL_SEGMENT_BYTES, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS,
+    RETENTION_BYTES, derived, list, topic_key,
 };
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::{SCHEMAS, holds_state};
+use crate::name::holds_state;
 use crate::outcome::ItemError;
 
 /// The keys that control compaction.
@@ -32,16 +33,10 @@ pub(super) fn check(name: &str, mut overrides: Overrides, image: &Image) -> Resu
         let value = row.normalize(&value).map_err(|error: ConfigError| invalid(&error.to_string()))?;
         checked.insert(key, value);
     }
-    if CONDITIONAL_APPEND_ENABLE.is_true_in(&checked) {
-        // A restart with another default would make it a store, or switch a store off.
-        let inherited = image.layers().topic_value(&checked, CLEANUP_POLICY.key);
-        checked.extend(inherited.map(|policy| (CLEANUP_POLICY.name.to_owned(), policy)));
-    }
-    super::apps::queues::settings::check_topic(name, &mut checked, image)?;
+    apps::complete_topic_settings(name, &mut checked, image)?;
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
-    check_conditional(name, &checked, image)?;
-    check_validation(name, &checked, image)?;
+    apps::check_topic_settings(name, &checked, image)?;
     super::tiering::check(name, &checked, image)?;
     // A broker of an earlier release would refuse each later change of a topic with a key or value unknown to it.
     if image.membership().supports(Feature::DerivedSettings) {
@@ -56,36 +51,6 @@ pub(super) fn check(name: &str, mut overrides: Overrides, image: &Image) -> Resu
         )));
     }
     Ok(checked)
-}
-
-/// A broker of an earlier release would ignore conditions, and coordinators write transactions.
-fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Image) -> Result<(), ItemError> {
-    if configs.keys().any(|key| key.starts_with("conditional."))
-        && !image.membership().supports(Feature::ConditionalAppends)
-    {
-        return Err(invalid("Conditional appends need a finalized upgrade: run `millrace cluster finalize`."));
-    }
-    if holds_state(name) && CONDITIONAL_APPEND_ENABLE.is_true_in(configs) {
-        return Err(invalid(&format!("The internal topic '{name}' must keep conditional.append.enable=false.")));
-    }
-    Ok(())
-}
-
-/// A leader of an earlier release would take any record, and one without the registry would take none.
-fn check_validation(name: &str, configs: &Overrides, image: &Image) -> Result<(), ItemError> {
-    let mut set = configs.iter().filter(|(key, _)| key.starts_with("confluent.")).peekable();
-    if set.peek().is_some() && !image.membership().supports(Feature::SchemaValidation) {
-        return Err(invalid("The validation of schemas needs a finalized upgrade: run `millrace cluster finalize`."));
-    }
-    match set.find(|(_, value)| *value == "true") {
-        Some((key, _)) if holds_state(name) || name == SCHEMAS => {
-            Err(invalid(&format!("The topic '{name}' must keep {key}=false.")))
-        }
-        Some((key, _)) if !image.defaults().schema_registry => Err(invalid(&format!(
-            "{key} needs the schema registry: start the brokers with schema.registry.enable=true."
-        ))),
-        _ => Ok(()),
-    }
 }
 
 /// The reason why compaction is refused during an upgrade. The previous release cannot open a compacted log.

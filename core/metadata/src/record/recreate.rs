@@ -28,8 +28,8 @@ use crate::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETE
 use crate::entry::{Change, Entry, NewAssignments, TopicRecord};
 use crate::image::Image;
 use crate::membership::{FEATURE_LEVEL, MembershipChange};
-use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name};
-use crate::plan::internal_configs;
+use crate::name::{CONSUMER_OFFSETS, STATE_TOPICS, TRANSACTION_STATE, check_topic_name};
+use crate::plan::{internal_configs, own_topic_with_key};
 use crate::tiering::{Folder, TieringChange, TieringRecord, cluster_folder};
 use crate::topic::Assignment;
 
@@ -159,7 +159,7 @@ impl Traces {
         }
         let is_free = |name: &&str| image.topic(name).is_none() && image.colliding(name).is_none();
         let name = told.filter(is_free).map_or_else(|| format!("recovered-{id}"), str::to_owned);
-        let is_own = [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS].contains(&name.as_str());
+        let is_own = STATE_TOPICS.contains(&name.as_str());
         let mut overrides = match intact {
             Some(topic) => topic.overrides.clone(),
             None if is_own => internal_configs(&name, Some(image.defaults())),
@@ -235,8 +235,8 @@ fn internal_name(keys: &[Vec<u8>]) -> Option<&'static str> {
 
 /// The key of a coordinator's record is a type, the id of a group or a transaction, and the fields of that type.
 fn owner_of(key: &[u8]) -> Option<&'static str> {
-    if key.starts_with(b"{\"keytype\":") {
-        return Some(SCHEMAS);
+    if let Some(name) = own_topic_with_key(key) {
+        return Some(name);
     }
     let (kind, rest) = key.split_first_chunk()?;
     let rest = after_text(rest)?;

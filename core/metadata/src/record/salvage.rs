@@ -24,7 +24,7 @@ use crate::entry::{Change, Entry};
 use crate::force::{GENERATION_EPOCHS, SKIPPED_NUMBERS};
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::{SCHEMAS, is_internal};
+use crate::name::{STATE_TOPICS, is_internal};
 use crate::topic::Topic;
 
 /// A century. Compaction has no value for "never".
@@ -43,8 +43,7 @@ pub fn hold_deletions(image: &mut Image, is_meant: impl Fn(TopicId) -> bool) -> 
 
 fn held(topic: &Topic) -> Option<(Change, String)> {
     let settings = &topic.settings;
-    // A store needs only the last value of a key.
-    let compacts = settings.compact && settings.conditional_bytes.is_none();
+    let compacts = settings.compact && topic.needs_history();
     let mut values = vec![
         (settings.delete && settings.retention_ms >= 0, RETENTION_MS.name, settings.retention_ms, -1),
         (settings.delete && settings.retention_bytes >= 0, RETENTION_BYTES.name, settings.retention_bytes, -1),
@@ -52,7 +51,7 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
         (compacts, MAX_COMPACTION_LAG_MS.name, settings.max_compaction_lag_ms, i64::MAX),
     ];
     values.retain(|(deletes, _, former, held)| *deletes && former != held);
-    if values.is_empty() || is_internal(&topic.name) || &*topic.name == SCHEMAS {
+    if values.is_empty() || is_internal(&topic.name) || STATE_TOPICS.contains(&&*topic.name) {
         return None;
     }
     let mut overrides: BTreeMap<String, String> = topic.overrides.clone();
@@ -67,11 +66,11 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
     Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
 }
 
-/// Skips schema ids, and the numbers from which brokers derive producer ids, as far as lost entries may have given them
-/// out.
+/// Skips the ids of applications, and the numbers from which brokers derive producer ids, as far as lost entries may
+/// have given them out.
 #[mutation(ForceRepeatsNumbers)]
 pub(crate) fn skip_numbers(image: &mut Image) {
-    crate::apply::note_lost_schemas(image);
+    crate::apply::apps::note_lost_entries(image);
     Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += SKIPPED_NUMBERS);
     // Release 0.1.0 reserves no ranges, and cannot read their count.
     if image.membership().supports(Feature::DynamicMembership) {

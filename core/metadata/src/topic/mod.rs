@@ -2,16 +2,15 @@
 
 mod apps;
 mod assignment;
-mod folder;
 mod reassigned;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition, generation_of};
+use millrace_types::{BrokerId, TopicId, TopicPartition};
 
 use crate::adoption::Adopted;
-use crate::config::{Origin, TopicSettings};
+use crate::config::TopicSettings;
 use crate::tiering::TopicTiering;
 
 pub use apps::TopicPolicy;
@@ -44,48 +43,10 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// Whether the topic is adopted, and its promotion has not been ordered.
-    #[must_use]
-    pub fn is_mirror(&self) -> bool {
-        self.origin() == Origin::Mirror
-    }
-
     /// Whether `remote.storage.enable` is true. Any other topic with a folder keeps all its records on the disks.
     #[must_use]
     pub fn is_tiered(&self) -> bool {
         crate::config::is_tiered(&self.overrides)
-    }
-
-    /// The id by which clients know the topic (rule E5).
-    #[must_use]
-    pub fn public_id(&self) -> TopicId {
-        self.adopted.as_ref().and_then(|adopted| adopted.source_id).unwrap_or(self.id)
-    }
-
-    /// Whether `epoch` is a leader epoch of the topic's source (rule E4).
-    #[must_use]
-    pub fn is_foreign(&self, epoch: LeaderEpoch) -> bool {
-        self.adopted.is_some() && epoch >= 0 && generation_of(epoch) < self.first_generation
-    }
-
-    /// The leader epoch below which all records are restored ones (rule B21). It is 0 for an adopted topic, whose
-    /// producers continue their sequences.
-    #[must_use]
-    pub fn restored_below(&self) -> LeaderEpoch {
-        if self.adopted.is_some() { 0 } else { millrace_types::first_epoch(self.first_generation) }
-    }
-
-    pub(crate) fn carried_producers(&self) -> Option<Arc<[millrace_types::ProducerId]>> {
-        let carried = &self.adopted.as_ref()?.carried;
-        (!carried.is_empty()).then(|| carried.iter().map(|one| one.producer).collect())
-    }
-
-    pub(crate) fn origin(&self) -> Origin {
-        match &self.adopted {
-            None => Origin::Own,
-            Some(adopted) if adopted.promotion.is_none() => Origin::Mirror,
-            Some(_) => Origin::Promoted,
-        }
     }
 
     /// Whether any of its partitions is being reassigned.

@@ -98,22 +98,7 @@ pub(super) fn failed(code: ErrorCode) -> CommandResult {
 pub(super) fn error_of(result: CommandResult) -> ItemError {
     match result {
         CommandResult::Failed(error) => error,
-        CommandResult::CreatedTopics(_)
-        | CommandResult::DeletedTopics(_)
-        | CommandResult::CreatedPartitions(_)
-        | CommandResult::SetConfigs(_)
-        | CommandResult::AlteredReassignments(_)
-        | CommandResult::FinishedReassignment
-        | CommandResult::Registered
-        | CommandResult::AcceptorsSet
-        | CommandResult::Force(_)
-        | CommandResult::Membership(_)
-        | CommandResult::Security(_)
-        | CommandResult::StoreReported
-        | CommandResult::Adoption(_)
-        | CommandResult::InternalTopic { .. } => {
-            ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message())
-        }
+        _ => ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message()),
     }
 }
 

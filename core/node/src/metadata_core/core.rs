@@ -19,7 +19,7 @@ use millrace_metadata::{
 use millrace_mutation::mutation;
 use millrace_replica::{Core, ReplicaKind, ReplyTo};
 use millrace_storage::DiskError;
-use millrace_types::{BrokerId, Instant, Now, TopicId, TopicPartition};
+use millrace_types::{BrokerId, Instant, Now, TopicPartition};
 
 use super::event::{MetadataEffect, MetadataEvent};
 use super::initial_users::PendingUsers;
@@ -365,7 +365,8 @@ impl MetadataCore {
     /// Sends a command's answer. If the command created local replicas that have no leader yet, holds the answer until
     /// they do or the wait times out.
     fn await_leaders(&mut self, now: Now, to: ReplyTo, result: CommandResult, out: &mut Vec<MetadataEffect>) {
-        let created: Vec<TopicPartition> = topics(&self.image, &result)
+        let grown = result.grown_topics(|name| self.image.topic(name).map(|topic| topic.id));
+        let created: Vec<TopicPartition> = grown
             .into_iter()
             .flat_map(|topic| self.fresh.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)))
             .copied()
@@ -406,32 +407,6 @@ impl MetadataCore {
         self.timer = Instant::NEVER;
         self.awaited.expire(now, out);
         self.run(now, Event::Timer, out);
-    }
-}
-
-/// Returns the topics in which a command has created partitions, or may have.
-fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
-    match result {
-        CommandResult::CreatedTopics(items) => {
-            items.iter().filter_map(|(_, outcome)| outcome.as_ref().ok().map(|topic| topic.id)).collect()
-        }
-        CommandResult::CreatedPartitions(items) => {
-            let grown = items.iter().filter(|(_, outcome)| outcome.is_ok());
-            grown.filter_map(|(name, _)| image.topic(name).map(|topic| topic.id)).collect()
-        }
-        CommandResult::InternalTopic { id, .. } => vec![*id],
-        CommandResult::DeletedTopics(_)
-        | CommandResult::AlteredReassignments(_)
-        | CommandResult::FinishedReassignment
-        | CommandResult::SetConfigs(_)
-        | CommandResult::Registered
-        | CommandResult::AcceptorsSet
-        | CommandResult::Force(_)
-        | CommandResult::Membership(_)
-        | CommandResult::Security(_)
-        | CommandResult::StoreReported
-        | CommandResult::Adoption(_)
-        | CommandResult::Failed(_) => Vec::new(),
     }
 }
 

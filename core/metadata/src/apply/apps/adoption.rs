@@ -45,7 +45,7 @@ pub(in crate::apply) fn apply(image: &mut Image, change: &AdoptionChange) -> Res
 }
 
 /// Follows the deletion of a topic. The source still has a promoted topic, so the link must remember its name.
-pub(in crate::apply) fn forget(image: &mut Image, topic: &Topic) {
+pub(super) fn forget(image: &mut Image, topic: &Topic) {
     let Some(adopted) = &topic.adopted else { return };
     Arc::make_mut(&mut image.by_source_id).remove(&topic.public_id());
     if adopted.promotion.is_some() && image.link_of(topic).is_some() {

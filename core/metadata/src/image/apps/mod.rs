@@ -1,6 +1,7 @@
 //! The questions that the applications ask of an image, one file for each, and the policy that they give a topic.
 
 mod adoption;
+mod backup;
 pub(crate) mod keys;
 mod queues;
 

@@ -1,4 +1,5 @@
 //! Applies a client's operation to the settings of a topic, of which the client knows only those that were set.
+//! The applications have derived the others, and each stays as long as one of them needs it.
 
 use millrace_mutation::mutation;
 
@@ -14,7 +15,11 @@ use crate::topic::Topic;
 
 /// Returns the unchecked settings of `topic` after `operation`. A key that the operation names is no longer derived,
 /// unless a job of the brokers lists it in [`derived::ENTRY`].
-pub(in crate::plan) fn wanted(image: &Image, topic: &Topic, operation: &ConfigOperation) -> Outcome<Configs> {
+pub(in crate::plan) fn edit_topic_settings(
+    image: &Image,
+    topic: &Topic,
+    operation: &ConfigOperation,
+) -> Outcome<Configs> {
     let mut old = topic.overrides.clone();
     old.remove(derived::ENTRY);
     let mut new = changed(&old, operation, topic_key)?;

@@ -152,7 +152,7 @@ fn check_registered(image: &Image, id: BrokerId) -> Outcome<()> {
 
 fn check_kind(image: &Image, kind: OperationKind) -> Outcome<()> {
     kind.subject().map_or(Ok(()), |id| check_registered(image, id))?;
-    crate::plan::tiering::check_operation(image, kind)?;
+    crate::plan::apps::check_operation(image, kind)?;
     let holds_data = |id: BrokerId| image.broker(id).is_some_and(|broker| broker.holds_data());
     let brokers = image.data_brokers().count();
     match kind {

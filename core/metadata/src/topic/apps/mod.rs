@@ -1,4 +1,9 @@
-//! The applications whose rules apply to the records of a topic.
+//! The applications whose rules apply to the records of a topic, and their questions about it.
+
+mod adoption;
+mod backup;
+
+use super::Topic;
 
 /// Tells which applications have a say when clients write to a topic or read it. All fields are false for a plain
 /// topic, whose requests therefore skip the rules of all applications.
@@ -18,4 +23,12 @@ pub struct TopicPolicy {
     pub is_of_registry: bool,
     /// Whether the schemas of the keys, and those of the values, must be registered.
     pub validates_schemas: [bool; 2],
+}
+
+impl Topic {
+    /// Whether readers may need the records that a later one with the same key has replaced. A key-value store needs
+    /// only the last value of each key.
+    pub(crate) const fn needs_history(&self) -> bool {
+        !self.policy.has_conditions
+    }
 }

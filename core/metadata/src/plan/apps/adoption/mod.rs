@@ -11,17 +11,19 @@ use millrace_types::ErrorCode;
 
 pub use self::carrier::{CopiedSettings, OmittedSetting, SettingsCopier};
 pub use self::link::{check_end, check_link};
-pub(in crate::plan) use self::own_settings::check_own_keys;
 use crate::adoption::{AdoptionChange, AdoptionCommand, Reading};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::plan::CommandPlan;
+use crate::plan::kinds::Request;
 use crate::security::MAX_ITEMS;
+use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
 /// A broker of an earlier release would stop at the first entry of adoption.
-pub(in crate::plan) const NOT_FINALIZED: &str = "Adoption needs a finalized upgrade: run `millrace cluster finalize`.";
+const NOT_FINALIZED: &str = "Adoption needs a finalized upgrade: run `millrace cluster finalize`.";
 
 /// The items of a command that were refused, each with its name.
 type RefusedItems = Vec<(String, ItemError)>;
@@ -67,6 +69,23 @@ pub(in crate::plan) fn plan(image: &Image, ids: &mut TopicIds, command: Adoption
         Ok(changes) => CommandPlan::new(changes, CommandResult::Adoption(refused)),
         Err(error) => CommandPlan::refused(error.code, &error.message),
     }
+}
+
+/// Only the source changes a mirror (rule E7).
+pub(in crate::plan) fn check_request(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
+    match request {
+        _ if !topic.is_mirror() => Ok(()),
+        Request::Delete | Request::Inherit { .. } => Ok(()),
+        Request::Configure(overrides) => own_settings::check_own_keys(image, topic, overrides),
+        _ => Err(image.mirror_refusal(topic)),
+    }
+}
+
+pub(super) fn check_broker_key(key: &str, image: &Image) -> Outcome<()> {
+    if key.starts_with("adopt.") && !image.membership().supports(Feature::Adoption) {
+        return invalid(NOT_FINALIZED.to_owned());
+    }
+    Ok(())
 }
 
 fn check_source(image: &Image, reading: &Reading) -> Outcome<()> {

@@ -28,7 +28,7 @@ pub(super) fn with_own_keys(carried: &Configs, topic: Option<&Topic>) -> Configs
 }
 
 /// Refuses a client's `new` overrides of a mirror if they change a key of the link.
-pub(in crate::plan) fn check_own_keys(image: &Image, topic: &Topic, new: &Configs) -> Outcome<()> {
+pub(super) fn check_own_keys(image: &Image, topic: &Topic, new: &Configs) -> Outcome<()> {
     let old = &topic.overrides;
     match of_link(new)
         .chain(of_link(old))

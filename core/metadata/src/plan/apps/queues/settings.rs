@@ -1,12 +1,12 @@
 //! Checks the settings of job queues, for topics and for groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
     DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, QUEUE_NAMES,
-    RETENTION_BYTES, SHARE_GUARD_ENABLE, SHARE_TOPICS, TAKES_DEAD_LETTERS, escape_queue_name, is_queue_key,
-    queue_names,
+    RETENTION_BYTES, SHARE_GUARD_ENABLE, SHARE_TOPICS, TAKES_DEAD_LETTERS, check_queue_limits, escape_queue_name,
+    is_queue_key, queue_names,
 };
 use crate::image::Image;
 use crate::membership::Feature;
@@ -77,7 +77,7 @@ fn check_names(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> 
 
 /// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit is stored
 /// with it, so that no change of the brokers' defaults ends a guarantee.
-pub(in crate::plan) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
+pub(in crate::plan) fn complete_topic_settings(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_DEAD_LETTERS.name) {
         check_supported(image)?;
     }
@@ -106,8 +106,27 @@ pub(in crate::plan) fn check_topic(name: &str, configs: &mut Configs, image: &Im
     Ok(())
 }
 
+/// Checks the normalized `configs` of a group. Its `derived` keys end when it is no longer a queue.
+pub(in crate::plan) fn complete_group_settings(
+    configs: &mut Configs,
+    derived: &BTreeSet<String>,
+    image: &Image,
+) -> Outcome<()> {
+    check_group(configs, image)?;
+    if !configs.keys().any(|key| is_queue_key(key)) {
+        configs.retain(|key, _| !derived.contains(key));
+    }
+    Ok(())
+}
+
+/// Checks the changed `configs` of a group against the limits of the brokers.
+pub(in crate::plan) fn check_group_settings(configs: &Configs, image: &Image) -> Outcome<()> {
+    check_queue_limits(configs, &image.layers(), image.membership().supports(Feature::SlowJobs))
+        .map_err(|error| invalid(&error.to_string()))
+}
+
 /// Checks the normalized `configs` of a group, and drops the user of its dead letters if it has no other key for them.
-pub(in crate::plan) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
+fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
     if !configs.keys().any(|key| key.starts_with(DEAD_LETTER_KEYS) && key != DEAD_LETTER_USER.name) {
         configs.remove(DEAD_LETTER_USER.name);
     }

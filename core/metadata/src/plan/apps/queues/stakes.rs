@@ -96,7 +96,7 @@ const FORGOTTEN: &str = "would lose their state";
 
 /// Before the finalization, nobody could set the key that forces a change.
 #[mutation(UnguardedQueues => false)]
-pub(in crate::plan) fn is_guarded(image: &Image, configs: &Configs) -> bool {
+pub(super) fn is_guarded(image: &Image, configs: &Configs) -> bool {
     image.membership().supports(Feature::SlowJobs)
         && QUEUE_GUARD_ENABLE.set_in(configs).or_else(|| SHARE_GUARD_ENABLE.set_in(configs)).unwrap_or(true)
 }
