@@ -14,12 +14,12 @@ use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
 
+use crate::apps::queues::delays::Delays;
+use crate::apps::queues::job_batches::JobBatches;
 use crate::connection_state::ParkedSessions;
-use crate::delays::Delays;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
 use crate::group_configs::GroupConfigRoom;
-use crate::job_batches::JobBatches;
 use crate::log_pools::LogPools;
 use crate::loggers::Loggers;
 use crate::login::TokenVerifier;

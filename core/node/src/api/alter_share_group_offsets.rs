@@ -12,8 +12,8 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::access::Resource;
+use super::apps::guard::{self, Guard};
 use super::groups::{self, string};
-use super::queue_guard::{self, Guard};
 use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
@@ -28,7 +28,7 @@ const LINK_CLIENT_ID: &str = "millrace-mirror-";
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
     if request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG) {
-        return super::carried::resume(cx, &request);
+        return super::apps::carried::resume(cx, &request);
     }
     let image = cx.image();
     let mut guard = Guard::new();
@@ -45,7 +45,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             guard.add(at, || stakes::of_start(&image, id, at, wanted.start_offset));
         }
     }
-    guard.check(cx, move |cx, refused| match queue_guard::first(&refused) {
+    guard.check(cx, move |cx, refused| match guard::first(&refused) {
         Some(refusal) => cx.reply(&respond(Err(refusal), Vec::new())),
         None => change(cx, &request),
     })

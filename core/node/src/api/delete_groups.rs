@@ -12,8 +12,8 @@ use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::access::Resource;
+use super::apps::guard::Guard;
 use super::groups;
-use super::queue_guard::Guard;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 

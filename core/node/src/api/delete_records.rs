@@ -15,7 +15,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::access::Resource;
-use super::queue_guard::Guard;
+use super::apps::guard::Guard;
 use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;

@@ -10,8 +10,8 @@ use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::access::Resource;
+use super::apps::guard::{self, Guard};
 use super::groups::{self, string};
-use super::queue_guard::{self, Guard};
 use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
@@ -30,7 +30,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             guard.add(topic.id, || stakes::of_forgetting(&image, id, Place::Topic(topic.id)));
         }
     }
-    guard.check(cx, move |cx, refused| match queue_guard::first(&refused) {
+    guard.check(cx, move |cx, refused| match guard::first(&refused) {
         Some(refusal) => cx.reply(&respond(Err(refusal), Vec::new())),
         None => change(cx, &request),
     })

@@ -35,7 +35,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // The codec lacks version 1, whose request is the same.
     let request: DescribeShareGroupOffsetsRequest = wire::decode(body, 0)?;
     if cx.version == 0 && request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG) {
-        return super::carried::describe(cx, request);
+        return super::apps::carried::describe(cx, request);
     }
     let rights = cx.rights();
     let topic = |topic: DescribeShareGroupOffsetsRequestTopic| TopicPartitions {

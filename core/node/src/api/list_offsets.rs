@@ -3,8 +3,6 @@
 //! A lookup by timestamp has to read batches. If they are not in the page cache, a storage thread loads them first, for
 //! a few partitions at a time. Remote batches are downloaded, for all partitions at once (rule B13).
 
-mod keys;
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Poll;
@@ -24,6 +22,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::access::Resource;
 use super::answer::{LARGE_RESPONSE_ITEMS, Source};
+use super::apps::keys;
 use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
 use crate::deadline;
 use crate::remote::RemoteReadError;
@@ -64,7 +63,7 @@ const MAX_COLD: usize = 16;
 const MAX_WARM_ROUNDS: u32 = 3;
 /// How long a request without a timeout waits for the store. This is the default of Kafka's
 /// `remote.list.offsets.request.timeout.ms`.
-const DEFAULT_TIMEOUT_MS: i32 = 30_000;
+pub(super) const DEFAULT_TIMEOUT_MS: i32 = 30_000;
 /// How long a search goes on after a failure of the store, so that clients do not retry in a tight loop (rule B16).
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 

@@ -6,8 +6,8 @@ use millrace_metadata::{Command, CommandResult, DeleteTopics, ItemError};
 use millrace_pools::Owner;
 use millrace_types::{ErrorCode, Instant};
 
+use super::apps::guard::{self, Withheld};
 use super::mutation_quota::Charges;
-use super::queue_guard::{self, Withheld};
 use super::referral::{self, Refusal};
 use super::{Context, Event, Progress, Step, Waiting};
 use crate::call::{Answer, Call};
@@ -52,7 +52,7 @@ pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
 
 /// Submits the items of `command` that harm no jobs (queues Q15).
 fn guard(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
-    let stakes = queue_guard::of_command(&cx.image(), &command);
+    let stakes = guard::of_command(&cx.image(), &command);
     let step = stakes.check(cx, move |cx, refused| {
         let withheld = Withheld::take(&mut command, refused);
         Ok(submit(cx, command, timeout_ms, Box::new(move |cx, result| finish(cx, withheld.complete(result)))))

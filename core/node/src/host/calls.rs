@@ -106,7 +106,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
             None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
-        RoutedCall::DeadLetters(at, body) => return super::dead_letters::serve(now, from, at, &body, host),
+        RoutedCall::DeadLetters(at, body) => return super::apps::dead_letters::serve(now, from, at, &body, host),
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, inherited, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition), inherited })
         }

@@ -22,11 +22,11 @@ use millrace_tier::Outcome;
 use millrace_tier::keeper::CallPurpose;
 use millrace_types::{Instant, Now, ProducerId, TopicPartition};
 
+use super::apps::queues::QueueCalls;
 use super::hanging::HostedHanging;
 use super::keeper::HostedKeeper;
 use super::message::reply;
 use super::opened_log::{OpenedLog, configure};
-use super::queues::QueueCalls;
 use super::remembered::MaybeForgotten;
 use super::seeding::{SeedEvent, Seeding, first_configuration};
 use super::unopened::UnopenedLogs;

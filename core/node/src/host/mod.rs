@@ -8,8 +8,7 @@
 //! | `calls.rs` | sends each call to its receiver, which may run on another broker |
 //! | `hanging.rs` | the search for transactions that no coordinator will end |
 //! | `keeper.rs` | the check of the remote store, and the purges in it |
-//! | `dead_letters.rs` | composes and appends dead letters |
-//! | `queues.rs` | the questions of leaders for the unfinished jobs of queues |
+//! | `apps/` | the calls that applications make between leaders and coordinators |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -22,10 +21,10 @@
 //! of a core. After one event or several, it calls `end_turn`, which does the work that is batched across events.
 
 mod announcer;
+mod apps;
 mod calls;
 mod connection;
 mod coordinator;
-mod dead_letters;
 mod gossip;
 mod hanging;
 mod journal;
@@ -37,7 +36,6 @@ mod metadata;
 mod opened_log;
 mod operations;
 mod partition;
-mod queues;
 mod remembered;
 mod seeding;
 mod sessions;

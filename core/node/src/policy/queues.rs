@@ -23,7 +23,7 @@ use millrace_types::{ErrorCode, Now, Timestamp, TopicPartition};
 
 use super::{Client, Readable, Refusal};
 use crate::aborted::AbortedBatches;
-use crate::delays::Unread;
+use crate::apps::queues::delays::Unread;
 
 /// A timestamp up to this far ahead is taken for a fast clock, and not for a delay.
 const SOON_MS: i64 = 1_000;

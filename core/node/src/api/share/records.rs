@@ -13,9 +13,9 @@ use millrace_pools::Kind;
 use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord};
 use millrace_types::{Offset, TopicPartition};
 
+use crate::apps::queues::job_batches::JobBatches;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
-use crate::job_batches::JobBatches;
 
 /// A smaller batch is always sent whole.
 const MIN_THINNED_BYTES: usize = 1_024;

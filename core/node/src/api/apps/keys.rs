@@ -11,8 +11,8 @@ use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::{CODEC_MAX, DEFAULT_TIMEOUT_MS};
 use crate::api::access::Resource;
+use crate::api::list_offsets::{CODEC_MAX, DEFAULT_TIMEOUT_MS};
 use crate::api::{Context, Event, Overlap, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
@@ -21,7 +21,11 @@ use crate::wire::{self, WireError};
 /// A read that waits for its replica. The response names the request's first partition.
 struct PendingRead(ListOffsetsResponse);
 
-pub(super) fn read(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Result<Step, WireError> {
+pub(in crate::api) fn read(
+    cx: &mut Context<'_>,
+    request: &ListOffsetsRequest,
+    query: &[u8],
+) -> Result<Step, WireError> {
     let topics = request.topics.iter().take(1).map(|topic| {
         let indexes = topic.partitions.iter().take(1).map(|partition| partition.partition_index);
         let partitions = indexes.map(|index| ListOffsetsPartitionResponse::default().with_partition_index(index));

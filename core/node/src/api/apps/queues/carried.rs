@@ -20,10 +20,10 @@ use millrace_protocol::CARRY_TAG;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant};
 
-use super::access::{Permissions, Resource};
-use super::groups::{self, string};
-use super::share::offsets::{self, Offsets, Topics, explain};
-use super::{Context, Step, gather};
+use crate::api::access::{Permissions, Resource};
+use crate::api::groups::{self, string};
+use crate::api::share::offsets::{self, Offsets, Topics, explain};
+use crate::api::{Context, Step, gather};
 use crate::call::Call;
 use crate::wire::WireError;
 
@@ -31,7 +31,10 @@ use crate::wire::WireError;
 const MAX_STATE_BYTES: usize = 48 << 20;
 
 /// Describes all partitions of the groups.
-pub(super) fn describe(cx: &mut Context<'_>, request: DescribeShareGroupOffsetsRequest) -> Result<Step, WireError> {
+pub(in crate::api) fn describe(
+    cx: &mut Context<'_>,
+    request: DescribeShareGroupOffsetsRequest,
+) -> Result<Step, WireError> {
     let mut seen = BTreeSet::new();
     let mut asked = Vec::new();
     let mut calls = Vec::new();
@@ -80,7 +83,7 @@ fn describe_topic(topic: FetchedTopic, rights: &Permissions, room: &mut usize) -
 }
 
 /// Gives a group without members its deliveries, after an earlier request has set its start offsets.
-pub(super) fn resume(cx: &mut Context<'_>, request: &AlterShareGroupOffsetsRequest) -> Result<Step, WireError> {
+pub(in crate::api) fn resume(cx: &mut Context<'_>, request: &AlterShareGroupOffsetsRequest) -> Result<Step, WireError> {
     let respond = |result: Offsets, refused: Topics<CarriedStates>| {
         let error = if refused.is_empty() { ErrorCode::None } else { ErrorCode::TopicAuthorizationFailed };
         let (code, message) = explain(result.err().unwrap_or_else(|| error.into()));

@@ -14,10 +14,10 @@ use millrace_replica::{Acks, MAX_BATCH, PartitionOp, PartitionView, ReplyTo};
 use millrace_storage::{ReadError, StorageJob, WarmJob};
 use millrace_types::{ErrorCode, Now, TopicPartition};
 
-use super::message::{answer_message, reply};
-use super::{Host, Message};
 use crate::call::{Answer, Call};
 use crate::dead_letters::{DeadLetterError, Envelope};
+use crate::host::message::{answer_message, reply};
+use crate::host::{Host, Message};
 use crate::metadata_core::MetadataEvent;
 use crate::remote::{BothTiers, Downloads, RemoteReadError};
 
@@ -26,7 +26,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Stands for a connection in the reader of remote records.
 const READER: u64 = u64::MAX;
 
-pub(super) fn serve(now: Now, from: ReplyTo, partition: TopicPartition, body: &[u8], host: &mut impl Host) {
+pub(in crate::host) fn serve(now: Now, from: ReplyTo, partition: TopicPartition, body: &[u8], host: &mut impl Host) {
     let result = match DeadLetterCall::decode(body) {
         Ok(DeadLetterCall::Compose(group, jobs)) => compose(now, from, partition, group, jobs, host),
         Ok(DeadLetterCall::Append(batch)) => append(now, from, partition, batch, host),

@@ -11,22 +11,28 @@ use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_replica::{Caller, QueueQuestion, ReplicaEvent, ReplyTo, UnfinishedJobs};
 use millrace_types::{Now, Offset, TopicPartition};
 
-use super::calls::send_call;
-use super::{Host, Message};
 use crate::call::Call;
+use crate::host::calls::send_call;
+use crate::host::{Host, Message};
 
 /// The most calls that are remembered. The leader of an older one gets no answer, and asks again.
 const MAX_OPEN: usize = 16_384;
 
 /// The calls without an answer.
 #[derive(Debug, Default)]
-pub(super) struct QueueCalls {
+pub(in crate::host) struct QueueCalls {
     open: BTreeMap<u64, (TopicPartition, Box<QueueQuestion>)>,
     last_token: u64,
 }
 
 impl QueueCalls {
-    pub(super) fn ask(&mut self, now: Now, at: TopicPartition, question: Box<QueueQuestion>, host: &mut impl Host) {
+    pub(in crate::host) fn ask(
+        &mut self,
+        now: Now,
+        at: TopicPartition,
+        question: Box<QueueQuestion>,
+        host: &mut impl Host,
+    ) {
         let front = Arc::clone(&host.context().front);
         let Some(view) = front.directory.partition(&at) else { return };
         let claim = front.delays.unread.lock().claim(&(at, Arc::clone(&question.queue)), now.wall);
@@ -58,7 +64,7 @@ impl QueueCalls {
         send_call(now, ReplyTo { caller: Caller::Queues, token: self.last_token }, Call::Routed(call), host);
     }
 
-    pub(super) fn answered(&mut self, token: u64, answer: &RoutedAnswer, host: &mut impl Host) {
+    pub(in crate::host) fn answered(&mut self, token: u64, answer: &RoutedAnswer, host: &mut impl Host) {
         let Some((at, question)) = self.open.remove(&token) else { return };
         let backlog = if let RoutedAnswer::Data(body) = answer { Backlog::decode(body).ok() } else { None };
         let front = Arc::clone(&host.context().front);

@@ -19,8 +19,8 @@ use millrace_types::acl::Operation;
 use millrace_types::shell::fill;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
-use super::access::Resource;
-use super::{Context, Step, gather};
+use crate::api::access::Resource;
+use crate::api::{Context, Step, gather};
 use crate::call::{Answer, Call};
 use crate::wire::WireError;
 
@@ -33,7 +33,7 @@ const MAX_CALLS: usize = 10_000;
 type Starts = BTreeMap<TopicPartition, (Offset, bool)>;
 
 /// The stakes of a request's items.
-pub(super) struct Guard<K> {
+pub(in crate::api) struct Guard<K> {
     items: BTreeMap<K, Vec<Stake>>,
     count: usize,
     /// The queues that must hold back their dead letters, each with their topic. It is empty in the first round.
@@ -42,12 +42,12 @@ pub(super) struct Guard<K> {
 }
 
 impl<K: Ord + Send + 'static> Guard<K> {
-    pub(super) const fn new() -> Self {
+    pub(in crate::api) const fn new() -> Self {
         Self { items: BTreeMap::new(), count: 0, holds: BTreeMap::new(), refused: BTreeMap::new() }
     }
 
     /// Adds an item that the client may change, unless it is known.
-    pub(super) fn add(&mut self, item: K, stakes: impl FnOnce() -> Vec<Stake>) {
+    pub(in crate::api) fn add(&mut self, item: K, stakes: impl FnOnce() -> Vec<Stake>) {
         if self.items.contains_key(&item) || self.refused.contains_key(&item) {
             return;
         }
@@ -62,7 +62,7 @@ impl<K: Ord + Send + 'static> Guard<K> {
     }
 
     /// Calls `next` with the refused items. Without stakes, that happens at once.
-    pub(super) fn check<F>(self, cx: &mut Context<'_>, next: F) -> Result<Step, WireError>
+    pub(in crate::api) fn check<F>(self, cx: &mut Context<'_>, next: F) -> Result<Step, WireError>
     where
         F: FnOnce(&mut Context<'_>, BTreeMap<K, ItemError>) -> Result<Step, WireError> + Send + 'static,
     {
@@ -205,20 +205,20 @@ fn refusal(cx: &Context<'_>, stake: &Stake, has_jobs: Option<bool>) -> Option<It
 }
 
 /// The refusal of a request that succeeds or fails as a whole.
-pub(super) fn first<K>(refused: &BTreeMap<K, ItemError>) -> Option<Refusal> {
+pub(in crate::api) fn first<K>(refused: &BTreeMap<K, ItemError>) -> Option<Refusal> {
     refused.values().next().map(|error| Refusal::new(error.code, &error.message))
 }
 
 /// An item of a command.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Item {
+pub(in crate::api) enum Item {
     Deletion(TopicRef),
     Growth(String),
     Settings(ConfigResource),
 }
 
 /// The stakes of `command`. Its plan refuses an item that is named twice.
-pub(super) fn of_command(image: &Image, command: &Command) -> Guard<Item> {
+pub(in crate::api) fn of_command(image: &Image, command: &Command) -> Guard<Item> {
     let mut guard = Guard::new();
     match command {
         Command::DeleteTopics(request) => {
@@ -250,7 +250,7 @@ pub(super) fn of_command(image: &Image, command: &Command) -> Guard<Item> {
 }
 
 /// The items that were taken out of a command.
-pub(super) struct Withheld {
+pub(in crate::api) struct Withheld {
     refused: BTreeMap<Item, ItemError>,
     /// All resources of the request, whose results keep its order.
     order: Vec<ConfigResource>,
@@ -258,7 +258,7 @@ pub(super) struct Withheld {
 
 impl Withheld {
     /// Takes the `refused` items out of `command`.
-    pub(super) fn take(command: &mut Command, refused: BTreeMap<Item, ItemError>) -> Self {
+    pub(in crate::api) fn take(command: &mut Command, refused: BTreeMap<Item, ItemError>) -> Self {
         let passes = |item: Item| !refused.contains_key(&item);
         let mut order = Vec::new();
         match command {
@@ -275,7 +275,7 @@ impl Withheld {
     }
 
     /// Adds their refusals to the `result` of the other items.
-    pub(super) fn complete(self, mut result: CommandResult) -> CommandResult {
+    pub(in crate::api) fn complete(self, mut result: CommandResult) -> CommandResult {
         if let CommandResult::SetConfigs(all) = &mut result {
             let mut planned = std::mem::take(all).into_iter();
             for resource in self.order {

@@ -1,0 +1,4 @@
+//! The state that the connections of a broker share for the applications.
+
+pub(crate) mod queues;
+pub mod registered;
