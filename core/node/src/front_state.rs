@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use millrace_cluster::Directory;
+use millrace_coordinator::GroupPools;
 use millrace_coordinator::transaction::TransactionPools;
-use millrace_coordinator::{GroupPools, Pattern};
-use millrace_metadata::Image;
 use millrace_metadata::config::Share;
 use millrace_pools::{Kind, Pools};
 use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
 
+use crate::apps::adoption::ReservedNames;
 use crate::apps::queues::delays::Delays;
 use crate::apps::queues::job_batches::JobBatches;
 use crate::connection_state::ParkedSessions;
@@ -63,6 +63,8 @@ pub struct FrontState {
     pub(crate) job_batches: JobBatches,
     /// The share sessions of workers whose connections have ended during a job.
     pub(crate) parked_sessions: ParkedSessions,
+    /// The names of topics that are not created automatically.
+    pub(crate) reserved_names: ReservedNames,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
     pub(crate) process: u64,
     /// The generator of producer ids (KIP-98).
@@ -81,8 +83,6 @@ pub struct FrontState {
     warned: AtomicI64,
     /// The number of client connections since the start.
     connections: AtomicU64,
-    /// The last result of [`FrontState::reserved_names`], with the epoch of its metadata. No link exists in epoch 0.
-    reserved: Mutex<(u64, Option<Arc<Pattern>>)>,
 }
 
 impl FrontState {
@@ -124,7 +124,7 @@ impl FrontState {
             faults: OnceLock::new(),
             warned,
             connections: AtomicU64::new(0),
-            reserved: Mutex::default(),
+            reserved_names: ReservedNames::default(),
         }
     }
 
@@ -133,22 +133,6 @@ impl FrontState {
     pub fn sweep_responses(&self) {
         self.responses.sweep();
         self.job_batches.clear();
-    }
-
-    /// The names that are not created automatically, because the link may be about to mirror them (adoption E7). The
-    /// first promotion frees them, since producers then move here.
-    pub(crate) fn reserved_names(&self, image: &Image) -> Option<Arc<Pattern>> {
-        let link = image.link()?;
-        let mut known = self.reserved.lock();
-        if known.0 != image.epoch() {
-            let has_promoted =
-                image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());
-            *known = (
-                image.epoch(),
-                if has_promoted { None } else { Pattern::of_link(&link.pattern, &link.left_out()).ok().map(Arc::new) },
-            );
-        }
-        known.1.clone()
     }
 
     /// Counts a new connection, and returns the number of earlier ones.

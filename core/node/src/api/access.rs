@@ -46,7 +46,6 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use millrace_metadata::membership::Feature;
 use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
@@ -146,21 +145,6 @@ impl Context<'_> {
 
     pub(super) fn authorizer(&self) -> &Authorizer {
         self.deciding_image().authorizer()
-    }
-
-    /// Returns the client's principal as a text for later checks. Earlier releases cannot read groups, so these are
-    /// left out until the cluster is finalized. There is no such text if that could hide an ACL of a group.
-    pub(super) fn stored_principal(&self) -> Option<String> {
-        let image = self.deciding_image();
-        let principal = &self.connection.principal;
-        if image.membership().supports(Feature::AclGroups) {
-            let is_ambiguous = self.viewer().is_some() && image.may_lack_groups(principal);
-            let mark = if is_ambiguous { crate::dead_letters::NO_GROUPS } else { "" };
-            return Some(format!("{mark}{}", principal.to_text()));
-        }
-        let needs_groups =
-            principal.groups().next().is_some() && image.security().acls().has_groups() && self.viewer().is_some();
-        (!needs_groups).then(|| principal.to_string())
     }
 
     /// Checks again, after a wait, that the client may perform the operation. No error is injected a second time.

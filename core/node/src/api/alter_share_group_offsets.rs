@@ -7,12 +7,10 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, TopicName};
 use millrace_coordinator::{ShareOffset, ShareRequest, ShareTopic, StartOffsets};
-use millrace_metadata::stakes;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::access::Resource;
-use super::apps::guard::{self, Guard};
+use super::apps::{carried, guard};
 use super::groups::{self, string};
 use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
@@ -21,31 +19,12 @@ use crate::wire::{self, WireError};
 /// The API `AlterShareGroupOffsets`.
 pub(super) const API: Api = Api { key: ApiKey::AlterShareGroupOffsets, min: 0, advertised_min: 0, max: 0, handle };
 
-/// The beginning of the client id of a link. Any client can choose it, or send a state of deliveries. That gives no
-/// permission: the ACLs of this request also allow it to accept every job. The guard only prevents mistakes.
-const LINK_CLIENT_ID: &str = "millrace-mirror-";
-
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
     if request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG) {
-        return super::apps::carried::resume(cx, &request);
+        return carried::resume(cx, &request);
     }
-    let image = cx.image();
-    let mut guard = Guard::new();
-    let id = &request.group_id;
-    // A link that moves a queue back skips the jobs that the other cluster has finished.
-    let is_guarded = image.is_queue(id)
-        && !cx.client_id.starts_with(LINK_CLIENT_ID)
-        && cx.allows(Operation::Read, Resource::Group(id));
-    for named in request.topics.iter().filter(|_| is_guarded) {
-        let topic = image.topic(&named.topic_name).filter(|it| cx.allows(Operation::Read, Resource::Topic(&it.name)));
-        let Some(topic) = topic else { continue };
-        for wanted in named.partitions.iter().filter(|it| topic.assignment(it.partition_index).is_some()) {
-            let at = TopicPartition::new(topic.id, wanted.partition_index);
-            guard.add(at, || stakes::of_start(&image, id, at, wanted.start_offset));
-        }
-    }
-    guard.check(cx, move |cx, refused| match guard::first(&refused) {
+    guard::of_start_offsets(cx, &request).check(cx, move |cx, refused| match guard::first(&refused) {
         Some(refusal) => cx.reply(&respond(Err(refusal), Vec::new())),
         None => change(cx, &request),
     })

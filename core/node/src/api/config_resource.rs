@@ -1,16 +1,14 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, derived};
-use millrace_metadata::{
-    CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
-};
+use millrace_metadata::config::derived;
+use millrace_metadata::{CommandResult, ConfigResource, ItemError, Outcome, ResourceChange};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
-use super::Context;
 use super::access::Resource;
 use super::metadata_call::error_of;
+use super::{Context, apps};
 use crate::group_configs::Reserved;
 
 /// Number of the resource type "topic" (KIP-133).
@@ -63,7 +61,7 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
     if change.operation.names(derived::ENTRY) {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {}", derived::ENTRY)));
     }
-    let change = sign_dead_letters(cx, change)?;
+    let change = apps::sign_settings(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
         // The image is read under the lock, so the count never goes back to an earlier one.
         let mut room = cx.shared.group_configs.lock();
@@ -71,41 +69,6 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
         reserved.extend(room.reserve(&image, &cx.connection.owner(&image), group, &change.operation)?);
     }
     Ok(change)
-}
-
-/// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
-/// do everything can name another user, so that a restore keeps the old one.
-fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
-    let names_user = cx.viewer().is_none() && change.operation.names(DEAD_LETTER_USER.name);
-    let is_of_dead_letters = matches!(change.resource, ConfigResource::Group(_))
-        && change.operation.names_any(|key| key.starts_with(DEAD_LETTER_KEYS));
-    if is_of_dead_letters && !names_user {
-        let Some(principal) = cx.stored_principal() else {
-            let text = "An ACL names a group, and brokers of earlier releases cannot check dead letters against it. \
-                        Run `millrace cluster finalize` first, or log in without groups.";
-            let refusal = ItemError::new(ErrorCode::PolicyViolation, text);
-            return ends_dead_letters(&change.operation).then_some(change).ok_or(refusal);
-        };
-        let user = Some(format!("{principal}@{}", cx.connection.origin.client_host));
-        match &mut change.operation {
-            ConfigOperation::Replace(values) => {
-                values.retain(|(key, _)| key != DEAD_LETTER_USER.name);
-                values.push((DEAD_LETTER_USER.name.to_owned(), user));
-            }
-            ConfigOperation::Incremental(operations) => {
-                operations.retain(|(key, ..)| key != DEAD_LETTER_USER.name);
-                operations.push((DEAD_LETTER_USER.name.to_owned(), ConfigOperationKind::Set, user));
-            }
-        }
-    }
-    Ok(change)
-}
-
-/// Whether `operation` only deletes keys, and the dead-letter topic is among them. That needs no user.
-fn ends_dead_letters(operation: &ConfigOperation) -> bool {
-    let ConfigOperation::Incremental(operations) = operation else { return false };
-    operations.iter().all(|(_, kind, _)| matches!(kind, ConfigOperationKind::Delete))
-        && operations.iter().any(|(key, ..)| key == DEAD_LETTER_TOPIC.name)
 }
 
 /// Returns the error `INVALID_REQUEST`.

@@ -7,12 +7,10 @@ use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{ApiKey, DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_metadata::ItemError;
-use millrace_metadata::stakes::{self, Place};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::Resource;
-use super::apps::guard::Guard;
+use super::apps::guard;
 use super::groups;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
@@ -22,14 +20,7 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteGroupsRequest = wire::decode(body, cx.version)?;
-    let image = cx.image();
-    let mut guard = Guard::new();
-    for id in &request.groups_names {
-        if image.is_queue(id) && cx.allows(Operation::Delete, Resource::Group(id)) {
-            guard.add(id.clone(), || stakes::of_forgetting(&image, id, Place::Anywhere));
-        }
-    }
-    guard.check(cx, move |cx, refused| delete(cx, request, &refused))
+    guard::of_group_deletions(cx, &request.groups_names).check(cx, move |cx, refused| delete(cx, request, &refused))
 }
 
 fn delete(

@@ -8,14 +8,12 @@ use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
-use millrace_metadata::stakes::{self, Place};
 use millrace_metadata::{Image, ItemError, kinds};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
-use super::access::Resource;
-use super::apps::guard::Guard;
+use super::apps::guard::{self, Ends};
 use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
@@ -25,31 +23,12 @@ use crate::wire::{self, WireError};
 /// The API `DeleteRecords`.
 pub(super) const API: Api = Api { key: ApiKey::DeleteRecords, min: 0, advertised_min: 0, max: 2, handle };
 
-/// The deletions that would drop jobs of a queue, by partition and offset.
+/// The deletions that the guard has refused, by partition and offset.
 type Refused = BTreeMap<(TopicPartition, Offset), ItemError>;
-
-/// The offset for which -1 stands in each guarded partition: its end before the check, since no guard sees later jobs.
-/// It is `None` if this broker does not know that end.
-type Ends = BTreeMap<TopicPartition, Option<Offset>>;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
-    let image = cx.image();
-    let mut guard = Guard::new();
-    let mut of_topics = BTreeMap::new();
-    let mut ends = Ends::new();
-    for named in request.topics.iter().filter(|it| cx.allows(Operation::Delete, Resource::Topic(&it.name))) {
-        let Some(topic) = image.topic(&named.name) else { continue };
-        let whole =
-            of_topics.entry(topic.id).or_insert_with(|| stakes::of_deletion(&image, topic, Place::Topic(topic.id)));
-        for wanted in named.partitions.iter().filter(|_| !whole.is_empty()) {
-            let at = TopicPartition::new(topic.id, wanted.partition_index);
-            let view = cx.directory.partition(&at).filter(|it| it.leader_epoch().is_some() && it.reports_latest());
-            ends.insert(at, view.map(|view| view.log.high_watermark()));
-            let place = Place::Below(at, if wanted.offset == -1 { Offset::MAX } else { wanted.offset });
-            guard.add((at, wanted.offset), || whole.iter().map(|it| stakes::Stake { place, ..it.clone() }).collect());
-        }
-    }
+    let (guard, ends) = guard::of_record_deletions(cx, &request);
     guard.check(cx, move |cx, refused| delete(cx, request, &refused, &ends))
 }
 

@@ -5,12 +5,10 @@ use bytes::Bytes;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as Topic;
 use kafka_protocol::messages::{ApiKey, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, TopicName};
 use millrace_coordinator::{Refusal, ShareRequest, ShareTopic};
-use millrace_metadata::stakes::{self, Place};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::Resource;
-use super::apps::guard::{self, Guard};
+use super::apps::guard;
 use super::groups::{self, string};
 use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
@@ -21,16 +19,7 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteShareGroupOffsets, min: 0, 
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
-    let image = cx.image();
-    let mut guard = Guard::new();
-    let id = &request.group_id;
-    for topic in request.topics.iter().filter_map(|named| image.topic(&named.topic_name)) {
-        if cx.allows(Operation::Delete, Resource::Group(id)) && cx.allows(Operation::Read, Resource::Topic(&topic.name))
-        {
-            guard.add(topic.id, || stakes::of_forgetting(&image, id, Place::Topic(topic.id)));
-        }
-    }
-    guard.check(cx, move |cx, refused| match guard::first(&refused) {
+    guard::of_offset_deletions(cx, &request).check(cx, move |cx, refused| match guard::first(&refused) {
         Some(refusal) => cx.reply(&respond(Err(refusal), Vec::new())),
         None => change(cx, &request),
     })

@@ -4,12 +4,11 @@
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 use millrace_coordinator::transaction::{EndTransaction, TransactionRequest, TransactionResponse};
-use millrace_metadata::Image;
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Producer, TransactionFlow, TransactionOutcome};
+use millrace_types::{Producer, TransactionFlow, TransactionOutcome};
 
 use super::groups::text;
-use super::{Api, Context, Step, transaction_call};
+use super::{Api, Context, Step, apps, transaction_call};
 use crate::wire::{self, WireError};
 
 /// The API `EndTxn`.
@@ -31,14 +30,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let end =
         transaction_call::address_for(cx, Operation::Write, &request.transactional_id, TransactionRequest::End(end));
-    // The source of an adoption may have committed this transaction before its producer came here (adoption E17).
-    // Clients abort after an unknown producer id, and would then write the same records again. Flink repeats such a
-    // commit at each start from a savepoint, also after the end of the link.
     let image = cx.image();
     let is_commit = request.committed;
     transaction_call::ask(cx, end, move |version, mut answer| {
-        if is_commit && matches!(answer, Err(ErrorCode::InvalidProducerIdMapping)) && has_adopted(&image) {
-            answer = Err(ErrorCode::ProducerFenced);
+        if is_commit && let Err(error) = &mut answer {
+            *error = apps::error_of_commit(&image, *error);
         }
         let mut response =
             EndTxnResponse::default().with_error_code(transaction_call::error_code(&answer, version >= FENCED_FROM));
@@ -49,9 +45,4 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         }
         wire::encode_body(&response, version)
     })
-}
-
-/// A promotion before feature level 4 shows only in its topics.
-fn has_adopted(image: &Image) -> bool {
-    image.link().is_some() || image.imported_ids().is_some() || image.unsorted_topics().any(|one| one.adopted.is_some())
 }

@@ -13,7 +13,6 @@ use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use millrace_metadata::Image;
-use millrace_protocol::conditional;
 use millrace_replica::PartitionView;
 use millrace_storage::{ByTime, WarmJob};
 use millrace_tier::Search;
@@ -22,8 +21,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::access::Resource;
 use super::answer::{LARGE_RESPONSE_ITEMS, Source};
-use super::apps::keys;
-use super::{Api, Context, Event, Progress, Step, Waiting, lookup};
+use super::{Api, Context, Event, Progress, Step, Waiting, apps, lookup};
 use crate::deadline;
 use crate::remote::RemoteReadError;
 use crate::wire::{self, WireError};
@@ -69,8 +67,8 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version.min(CODEC_MAX))?;
-    if let Some(query) = request.unknown_tagged_fields.get(&conditional::TAG) {
-        return keys::read(cx, &request, query);
+    if let Some(step) = apps::handle_list_offsets(cx, &request) {
+        return step;
     }
     cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);

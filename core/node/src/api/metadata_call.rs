@@ -38,22 +38,21 @@ pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
         None => {}
     }
     if !cx.lacks_metadata() {
-        return guard(cx, command, timeout_ms, finish);
+        return submit_guarded(cx, command, timeout_ms, finish);
     }
     // The permission was checked without the cluster's ACLs. A command that changes nothing waits for the metadata, and
     // a client that those restrict has to ask again.
     let next: Continue = Box::new(move |cx, result| match result {
         CommandResult::Failed(_) => finish(cx, result),
         _ if cx.lacks_metadata() || cx.viewer().is_some() => finish(cx, failed(ErrorCode::RequestTimedOut)),
-        _ => Ok(guard(cx, command, timeout_ms, finish)),
+        _ => Ok(submit_guarded(cx, command, timeout_ms, finish)),
     });
     submit(cx, Command::DeleteTopics(DeleteTopics::default()), timeout_ms, next)
 }
 
-/// Submits the items of `command` that harm no jobs (queues Q15).
-fn guard(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
-    let stakes = guard::of_command(&cx.image(), &command);
-    let step = stakes.check(cx, move |cx, refused| {
+/// Submits the items of `command` that the guard of the applications lets pass.
+fn submit_guarded(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
+    let step = guard::of_command(&cx.image(), &command).check(cx, move |cx, refused| {
         let withheld = Withheld::take(&mut command, refused);
         Ok(submit(cx, command, timeout_ms, Box::new(move |cx, result| finish(cx, withheld.complete(result)))))
     });

@@ -5,16 +5,14 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use millrace_coordinator::{
     ConsumerHeartbeatResult, GroupRequest, GroupResponse, Refusal, ShareHeartbeat, ShareRequest, ShareResponse,
-    ShareSettings,
 };
-use millrace_metadata::config::SHARE_WORKER_MAX_LOCK_MS;
-use millrace_metadata::membership::Feature;
 use millrace_protocol::LOCK_LIMIT_TAG;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
 use super::groups::{self, string};
 use super::{Api, Context, Step, share};
+use crate::policy::GroupPolicy;
 use crate::wire::{self, WireError};
 
 /// The API `ShareGroupHeartbeat`.
@@ -37,7 +35,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
         topics: request.subscribed_topic_names.map(|names| names.iter().map(|name| groups::text(name)).collect()),
     };
-    let limit = lock_limit(cx, &heartbeat.group);
+    let limit = GroupPolicy::of(&cx.directory.image(), &heartbeat.group).lock_limit_ms;
     let heartbeat = GroupRequest::Share(ShareRequest::Heartbeat(heartbeat));
     groups::ask(cx, Operation::Read, &request.group_id, heartbeat, move |version, answer| {
         let mut response = match answer {
@@ -45,19 +43,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),
             Err(error) => refused(error.into()),
         };
-        if let Some(millis) = limit.filter(|_| response.error_code == 0) {
+        if response.error_code == 0
+            && let Some(millis) = limit
+        {
             response.unknown_tagged_fields.insert(LOCK_LIMIT_TAG, Bytes::copy_from_slice(&millis.to_be_bytes()));
         }
         wire::encode_body(&response, version)
     })
-}
-
-/// For a queue, the milliseconds for which heartbeats keep a lock.
-fn lock_limit(cx: &Context<'_>, group: &str) -> Option<i64> {
-    let image = cx.directory.image();
-    let is_queue = image.is_queue(group) && image.membership().supports(Feature::SlowJobs);
-    let own = image.group_configs().get(group).filter(|_| is_queue)?;
-    Some(SHARE_WORKER_MAX_LOCK_MS.set_in(own).unwrap_or(ShareSettings::MAX_LOCK_MS))
 }
 
 fn refused(refusal: Refusal) -> ShareGroupHeartbeatResponse {

@@ -7,6 +7,7 @@ use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo
 use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob, wal};
 use millrace_types::{ErrorCode, TopicPartition};
 
+use super::apps::AppInput;
 use super::{GossipInput, Host, MetadataInput, SupervisorEvent};
 use crate::call::{Answer, Call};
 use crate::connection::ConnectionEvent;
@@ -174,7 +175,7 @@ pub(super) fn answer_message(to: ReplyTo, answer: Answer) -> Option<Message> {
         Caller::GroupCoordinator(number) => to_coordinator(CoordinatorId::Group(number), answer),
         Caller::TransactionCoordinator(number) => to_coordinator(CoordinatorId::Transaction(number), answer),
         Caller::Calls => Message::Calls(CallsEvent::Answer { token, answer: answer.routed() }),
-        Caller::Queues => Message::Metadata(MetadataInput::QueueAnswered(token, answer.routed())),
+        Caller::Queues => Message::Metadata(MetadataInput::App(AppInput::QueueAnswered(token, answer.routed()))),
         Caller::Hanging => Message::Metadata(MetadataInput::Hanging(answer.routed())),
         // The metadata core makes no calls.
         Caller::Metadata => return None,

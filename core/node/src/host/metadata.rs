@@ -16,13 +16,13 @@ use millrace_cluster::sessions::{SessionsEvent, Subsystem, SubsystemMessage};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_metadata::membership::Feature;
 use millrace_raft::Voter;
-use millrace_replica::{Core, QueueQuestion, Replica, ReplicaEvent, ReplicaKind, Witness};
+use millrace_replica::{Core, Replica, ReplicaEvent, ReplicaKind, Witness};
 use millrace_storage::Recovery;
 use millrace_tier::Outcome;
 use millrace_tier::keeper::CallPurpose;
 use millrace_types::{Instant, Now, ProducerId, TopicPartition};
 
-use super::apps::queues::QueueCalls;
+use super::apps::{AppInput, HostedApps};
 use super::hanging::HostedHanging;
 use super::keeper::HostedKeeper;
 use super::message::reply;
@@ -50,10 +50,8 @@ pub enum MetadataInput {
     Hanging(RoutedAnswer),
     /// A write has met this producer's transaction, which may have lost its marker.
     ExamineTransaction(TopicPartition, ProducerId),
-    /// A leader's question for the coordinator of a queue.
-    AskQueue(TopicPartition, Box<QueueQuestion>),
-    /// The token and the answer of such a call.
-    QueueAnswered(u64, RoutedAnswer),
+    /// An input for an application.
+    App(AppInput),
     /// The outcome of a call by the keeper of the remote core.
     Keeper(CallPurpose, Outcome),
     /// The end of a step towards the first log of a restored replica.
@@ -83,7 +81,7 @@ pub struct HostedMetadata {
     published: bool,
     hanging: HostedHanging,
     keeper: HostedKeeper,
-    queues: QueueCalls,
+    apps: HostedApps,
     seeding: Seeding,
     unopened: UnopenedLogs,
     /// The deadline of the metadata core. The cores beside it are asked for theirs.
@@ -111,7 +109,7 @@ impl HostedMetadata {
             published: false,
             hanging: HostedHanging::default(),
             keeper: HostedKeeper::default(),
-            queues: QueueCalls::default(),
+            apps: HostedApps::default(),
             seeding: Seeding::default(),
             unopened: UnopenedLogs::default(),
             core_due: Instant::NEVER,
@@ -143,8 +141,7 @@ impl HostedMetadata {
             MetadataInput::Keeper(duty, outcome) => self.keeper.step(now, Some((duty, outcome)), host),
             MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
             MetadataInput::Opened(logs) => logs.into_iter().for_each(|log| self.opened(now, log, host)),
-            MetadataInput::AskQueue(at, question) => self.queues.ask(now, at, question, host),
-            MetadataInput::QueueAnswered(token, answer) => self.queues.answered(token, &answer, host),
+            MetadataInput::App(input) => self.apps.step(now, input, host),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
             MetadataInput::ExamineTransaction(at, id) => self.hanging.step(now, HangingEvent::Examine(at, id), host),
         }

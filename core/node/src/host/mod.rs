@@ -46,6 +46,7 @@ mod traits;
 mod unopened;
 mod wal_write;
 
+pub use apps::AppInput;
 pub use calls::send_call;
 pub use connection::HostedConnection;
 pub use coordinator::HostedCoordinator;

@@ -11,6 +11,7 @@ use millrace_tier::Call;
 use millrace_types::{ErrorCode, Instant, Now, TopicPartition};
 
 use super::announcer::{Announcement, Announcer};
+use super::apps::AppInput;
 use super::message::reply;
 use super::{Address, Host, Message, MetadataInput, SupervisorEvent, WalWrite};
 use crate::call::Answer;
@@ -206,7 +207,7 @@ impl HostedPartition {
                     host.send(MetadataEvent::TargetReached { partition, epoch, voters }.into());
                 }
                 ReplicaEffect::AskQueue(question) => {
-                    host.send(Message::Metadata(MetadataInput::AskQueue(partition, question)));
+                    host.send(Message::Metadata(MetadataInput::App(AppInput::AskQueue(partition, question))));
                 }
                 ReplicaEffect::Forced { token, result } => host.forced(token, result),
                 ReplicaEffect::Timer(at) => host.set_timer(Address::Replica(partition), at),

@@ -15,6 +15,7 @@ use millrace_tier::{Backoff, Call, Lane, Outcome};
 use millrace_types::{Instant, Now, TopicPartition, generation_above, restore_epoch};
 
 use super::{Host, LogToOpen, Message, MetadataInput, StoredHardState, WalWrite};
+use crate::policy::Policy;
 
 /// The most seeds with a call or a job under way. Each holds one download.
 const MAX_ACTIVE: usize = 8;
@@ -73,9 +74,8 @@ impl Seeding {
         host: &impl Host,
     ) -> Option<LogToOpen> {
         let is_alone = is_older && log.config.tier.is_some() && has_no_peers(&log, host);
-        // An adopted topic has a generation too (rule E4), but no restore. A mirror gets its records from the source.
-        let adopted = image.topic_by_id(log.partition.topic).filter(|topic| topic.adopted.is_some());
-        let begins_empty = adopted.is_some_and(|topic| topic.is_mirror() || !is_alone);
+        let policy = Policy::of_partition(image, log.partition);
+        let begins_empty = policy.is_some_and(|policy| policy.begins_empty(is_alone));
         if begins_empty || log.remembered.hard_state.epoch > 0 || (generation(image, log.partition) == 0 && !is_alone) {
             return Some(log);
         }

@@ -33,7 +33,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, Origin};
 use millrace_metadata::{ApplyError, EntryError, Image, LocalState, Replay, ReplayError};
 use millrace_metadata::{
     apply_remains, hold_deletions, recall_tiering, skip_epochs, skip_own_numbers, snapshot_records,
@@ -298,7 +298,7 @@ impl Left {
             is_compacted: topic.settings.compact,
             folder: topic.tiering.folder.as_ref().map(|folder| folder.id),
             is_alone: brokers.len() == 1,
-            only_voter: self.me.filter(|me| brokers == [*me] && topic.adopted.is_none()),
+            only_voter: self.me.filter(|me| brokers == [*me] && topic.settings.origin == Origin::Own),
         })
     }
 }

@@ -18,6 +18,7 @@
 //! id from `directory.json`. If the disk is full, the broker retries its registration every second, and meanwhile
 //! serves the partitions that it knows.
 
+mod apps;
 mod core;
 mod event;
 mod initial_users;

@@ -1,41 +1,36 @@
 //! Holds back the answer to a metadata command until every reachable broker has applied the change.
 //!
 //! A client may send its next request to any broker, and expects to see its change there. The wait is bounded, and a
-//! slow broker fails only a command that switches conditions on (rule C1).
+//! slow broker fails only a command that an application needs confirmed.
 
 use std::collections::VecDeque;
 
-use millrace_metadata::config::CONDITIONAL_APPEND_ENABLE;
 use millrace_metadata::log::Log;
-use millrace_metadata::{Command, CommandResult, ConfigResource, Image, ItemError, ResourceChange};
-use millrace_mutation::mutation;
+use millrace_metadata::{Command, CommandResult, Image};
 use millrace_replica::ReplyTo;
-use millrace_types::{ErrorCode, Instant, Now};
+use millrace_types::{Instant, Now};
 
-use super::SPREAD_WAIT;
+use super::{SPREAD_WAIT, apps};
 
 /// The sender of a command.
 #[derive(Debug)]
 pub(super) struct Requester {
     to: ReplyTo,
-    /// Whether the command names `conditional.append.enable`.
-    sets_conditions: bool,
+    /// Whether the command fails unless the brokers of its topics confirm it.
+    is_strict: bool,
 }
 
 impl Requester {
     pub(super) fn new(to: ReplyTo, command: &Command) -> Self {
-        let names_key = |change: &ResourceChange| change.operation.names(CONDITIONAL_APPEND_ENABLE.name);
-        let sets_conditions =
-            matches!(command, Command::SetConfigs(set) if !set.validate_only && set.resources.iter().any(names_key));
-        Self { to, sets_conditions }
+        Self { to, is_strict: apps::needs_confirmation(command) }
     }
 
-    /// Whether all brokers that matter have applied `epoch`. A degraded one matters only for its conditions.
+    /// Whether all brokers that matter have applied `epoch`. A degraded one matters only for a strict command.
     pub(super) fn is_spread(&self, log: &Log, image: &Image, epoch: u64, result: &CommandResult) -> bool {
         let is_confirmed = match result {
-            CommandResult::SetConfigs(outcomes) if self.sets_conditions => {
+            CommandResult::SetConfigs(outcomes) if self.is_strict => {
                 let mut changed = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
-                changed.all(|(resource, _)| unconfirmed(log, image, epoch, resource).is_none())
+                changed.all(|(resource, _)| apps::unconfirmed(log, image, epoch, resource).is_none())
             }
             _ => true,
         };
@@ -50,28 +45,15 @@ impl Requester {
         epoch: u64,
         mut result: CommandResult,
     ) -> (ReplyTo, CommandResult) {
-        if self.sets_conditions
+        if self.is_strict
             && let CommandResult::SetConfigs(outcomes) = &mut result
         {
             for (resource, outcome) in outcomes.iter_mut().filter(|(_, outcome)| outcome.is_ok()) {
-                *outcome = unconfirmed(log, image, epoch, resource).map_or(Ok(()), Err);
+                *outcome = apps::unconfirmed(log, image, epoch, resource).map_or(Ok(()), Err);
             }
         }
         (self.to, result)
     }
-}
-
-/// Returns an error while a replica's broker could lead the topic without checking its conditions.
-#[mutation(ConfirmConditionsEarly => None)]
-fn unconfirmed(log: &Log, image: &Image, epoch: u64, resource: &ConfigResource) -> Option<ItemError> {
-    let ConfigResource::Topic(name) = resource else { return None };
-    let topic = image.topic(name).filter(|topic| topic.settings.conditional_bytes.is_some())?;
-    let slow = topic.partitions.iter().flat_map(|one| &one.replicas).find(|broker| log.peer_lacks(**broker, epoch))?;
-    let text = format!(
-        "The change is stored, but broker {slow} has not confirmed it and may ignore conditions. Repeat the command \
-         until it succeeds, or stop that broker."
-    );
-    Some(ItemError::new(ErrorCode::RequestTimedOut, text))
 }
 
 /// Command results held back until the other brokers have applied their entries. They are in arrival order, which is

@@ -50,6 +50,11 @@ pub(super) fn follows_source(view: &PartitionView) -> bool {
     view.cut().is_none()
 }
 
+/// An adopted topic has a generation too (rule E4), but no restore. A mirror gets its records from the source.
+pub(super) fn begins_empty(topic: &Topic, is_alone: bool) -> bool {
+    topic.is_mirror() || !is_alone
+}
+
 /// Whether only the source writes to the partition.
 fn is_read_only(topic: &Topic, view: &PartitionView) -> bool {
     topic.is_mirror() && !view.has_cut()

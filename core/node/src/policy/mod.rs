@@ -33,6 +33,7 @@ use millrace_storage::{AbortedTransaction, Slice};
 use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Timestamp, TopicPartition};
 
 pub(crate) use self::keys::may_wait_in_replica;
+pub(crate) use self::queues::GroupPolicy;
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::registry::{Decided, Validation, ValidationStep};
 use crate::connection_state::ConnectionState;
@@ -198,6 +199,11 @@ impl Policy<'_> {
         }
     }
 
+    /// Whether the timestamp of a record is the time from which a share group may deliver it.
+    pub(crate) const fn has_due_times(self) -> bool {
+        self.topic.policy.is_scheduled
+    }
+
     /// Whether a consumer has got the leader epoch `epoch` from another cluster. No batch here has such an epoch.
     pub(crate) fn is_foreign(self, epoch: LeaderEpoch) -> bool {
         self.topic.is_foreign(epoch)
@@ -215,8 +221,14 @@ impl Policy<'_> {
     }
 }
 
-/// The question of a deletion.
+/// The questions of a deletion, and of a new replica.
 impl Policy<'_> {
+    /// Whether a new replica begins with an empty log, although the topic's first generation is not 0. A replica
+    /// `is_alone` if its partition has no other one from which it could copy its lost records.
+    pub(crate) fn begins_empty(self, is_alone: bool) -> bool {
+        self.topic.policy.is_adopted && adoption::begins_empty(self.topic, is_alone)
+    }
+
     /// Whether the leader with this `view` knows that records may be deleted, although the metadata still refuse it.
     pub(crate) fn is_deletable_on_leader(self, view: &PartitionView) -> bool {
         self.topic.policy.is_adopted && adoption::is_deletable_on_leader(self.image, self.topic, view)

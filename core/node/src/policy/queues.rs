@@ -1,4 +1,4 @@
-//! The rules for scheduled topics, in which the timestamp of a record is the time at which its job is due.
+//! The rules for queues, and for scheduled topics, in which the timestamp of a record is the due time of its job.
 //!
 //! A consumer gets a record only when it is due, and the retention time of a record counts from then.
 //!
@@ -11,9 +11,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use millrace_coordinator::DelayCapacity;
-use millrace_metadata::Topic;
-use millrace_metadata::config::{DELIVERY_MAX_DELAY_MS, SHARE_ORDERING};
+use millrace_coordinator::{DelayCapacity, ShareSettings};
+use millrace_metadata::config::{DELIVERY_MAX_DELAY_MS, SHARE_ORDERING, SHARE_WORKER_MAX_LOCK_MS};
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_pools::Kind;
 use millrace_protocol::{BatchError, BatchHeader, BatchLimits};
@@ -27,6 +28,28 @@ use crate::apps::queues::delays::Unread;
 
 /// A timestamp up to this far ahead is taken for a fast clock, and not for a delay.
 const SOON_MS: i64 = 1_000;
+
+/// The ways in which a share group departs from Kafka's rules.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupPolicy {
+    /// The milliseconds for which heartbeats keep a lock, if they do.
+    pub(crate) lock_limit_ms: Option<i64>,
+}
+
+impl GroupPolicy {
+    pub(crate) fn of(image: &Image, group: &str) -> Self {
+        if !image.is_queue(group) || !image.membership().supports(Feature::SlowJobs) {
+            return Self { lock_limit_ms: None };
+        }
+        let own = image.group_configs().get(group).and_then(|own| SHARE_WORKER_MAX_LOCK_MS.set_in(own));
+        Self { lock_limit_ms: Some(own.unwrap_or(ShareSettings::MAX_LOCK_MS)) }
+    }
+
+    /// Whether a member can hold a record for longer than its session, its connection or the partition's leader lasts.
+    pub(crate) const fn has_long_locks(self) -> bool {
+        self.lock_limit_ms.is_some()
+    }
+}
 
 /// Refuses `batch` unless the topic's queues have room for its jobs, and counts the delayed ones.
 pub(super) fn admit(client: Client<'_>, topic: &Topic, view: &PartitionView, batch: &[u8]) -> Result<(), Refusal> {

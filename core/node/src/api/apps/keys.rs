@@ -21,11 +21,7 @@ use crate::wire::{self, WireError};
 /// A read that waits for its replica. The response names the request's first partition.
 struct PendingRead(ListOffsetsResponse);
 
-pub(in crate::api) fn read(
-    cx: &mut Context<'_>,
-    request: &ListOffsetsRequest,
-    query: &[u8],
-) -> Result<Step, WireError> {
+pub(super) fn read(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Result<Step, WireError> {
     let topics = request.topics.iter().take(1).map(|topic| {
         let indexes = topic.partitions.iter().take(1).map(|partition| partition.partition_index);
         let partitions = indexes.map(|index| ListOffsetsPartitionResponse::default().with_partition_index(index));
@@ -44,7 +40,9 @@ fn ask(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Resu
     let [wanted] = &topic.partitions[..] else { return Err(invalid) };
     let image = cx.image();
     let topic = cx.topic_for(Operation::Read, &image, &topic.name).map_err(PartitionAnswer::Failed)?;
-    topic.settings.conditional_bytes.ok_or(PartitionAnswer::Declined(Refusal::NotEnabled))?;
+    if !topic.policy.has_conditions {
+        return Err(PartitionAnswer::Declined(Refusal::NotEnabled));
+    }
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index).map_err(PartitionAnswer::Failed)?;
     let deadline = deadline::after_ms(cx.now, DEFAULT_TIMEOUT_MS);
     cx.call_partition(view.partition, PartitionOp::ReadKeys { query, deadline });

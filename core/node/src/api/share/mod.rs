@@ -4,8 +4,8 @@
 //! member gets which record. The leader offers it the batches that it has read, and delivers those that were acquired.
 //!
 //! - `session` checks the share session, and collects the partitions of a request.
-//! - `part` is one such partition, and `offer` reads its log. `planned` does so for a queue. `records` finds the
-//!   batches in what was read.
+//! - `part` is one such partition, and `offer` reads its log. `records` finds the batches in what was read.
+//! - `planned` and `thinning` have what queues add to this: reads by a plan, and batches with only the acquired jobs.
 //! - `waiting` calls the coordinator until the request can be answered.
 //! - `offsets` is shared by the three APIs about start offsets.
 
@@ -15,6 +15,7 @@ mod part;
 mod planned;
 mod records;
 mod session;
+mod thinning;
 mod waiting;
 
 use millrace_coordinator::{Catalog, Refusal};

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
 use millrace_metadata::Image;
 use millrace_metadata::config::{GroupKey, SHARE_AUTO_OFFSET_RESET, SHARE_ISOLATION_LEVEL, by_duration};
-use millrace_mutation::mutation;
-use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
-use millrace_replica::redriven::is_redriven;
+use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
 use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
@@ -17,7 +15,6 @@ use super::part::Part;
 use super::planned::first_plan;
 use super::records::batches;
 use crate::aborted::AbortedBatches;
-use crate::dead_letters::REDRIVE_GROUP;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
@@ -77,7 +74,7 @@ impl ReadSettings {
 
 /// Collects the offers of one call, within the limits of the request.
 pub(super) struct Offers {
-    group: Arc<str>,
+    pub(super) group: Arc<str>,
     pub(super) reading: ReadSettings,
     pub(super) max_bytes: usize,
     /// The number of records and of batches that may still be offered.
@@ -242,25 +239,10 @@ impl Offers {
         batch: &[u8],
         is_aborted: bool,
     ) -> Vec<RangeInclusive<Offset>> {
-        if header.is_control() || header.records == 0 || is_aborted || self.is_for_other_queue(header, batch) {
+        if header.is_control() || header.records == 0 || is_aborted || self.is_for_other_group(header, batch) {
             return Vec::new();
         }
         self.remaining(header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
-    }
-
-    /// Whether the redrive of another queue has appended `batch` (queues Q17). This group has had the original jobs.
-    #[mutation(RedriveToAllGroups => false)]
-    fn is_for_other_queue(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
-        if !is_redriven(header, batch) {
-            return false;
-        }
-        let plain = header.plain_records(batch, RecordIter::max_decompressed());
-        self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
-        let Ok(plain) = plain else { return false };
-        let Ok(headers) = RawRecord::take(&mut &*plain).and_then(|first| first.headers()) else { return false };
-        let mark = Some(REDRIVE_GROUP.as_bytes());
-        let own = Some(self.group.as_bytes());
-        headers.flatten().any(|(name, group)| name == mark && group != own)
     }
 
     /// Returns the offsets that still have records in a batch that compaction has thinned out. Returns `None` if the

@@ -5,14 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
+use millrace_replica::redriven::is_redriven;
 use millrace_storage::LogView;
-use millrace_types::{Offset, Timestamp};
+use millrace_types::{Offset, Timestamp, TopicPartition};
 
 use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers};
 use super::part::Part;
-use super::records::{BatchReader, batches};
+use super::records::batches;
+use super::thinning::BatchReader;
 use crate::aborted::AbortedBatches;
+use crate::api::Context;
+use crate::dead_letters::REDRIVE_GROUP;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
@@ -25,6 +30,11 @@ const BYTES_PER_OFFSET: usize = 1_024;
 pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
     let ranges = vec![from..=from.saturating_add(FIRST_OFFSETS - 1)];
     Arc::new(ReadPlan { ranges, inspect_from: from, ..ReadPlan::default() })
+}
+
+/// Notes the room for delayed jobs that a `plan` reports, by which this leader admits further ones.
+pub(super) fn note_room(cx: &Context<'_>, group: &Arc<str>, partition: TopicPartition, plan: &ReadPlan) {
+    cx.shared.delays.report((partition, Arc::clone(group)), plan.room, cx.now.instant);
 }
 
 /// The likely size of so many `records` from the offset `from` on, with a margin. A read verifies all that it returns,
@@ -133,6 +143,21 @@ impl Offers {
         self.has_more |=
             offer.to > from && plan.ranges.last().is_some_and(|last| offer.to > *last.end() && offer.to < readable.end);
         Ok((offer.to > from).then_some(Offer { planned: Some(planned), ..offer }))
+    }
+
+    /// Whether the redrive of another queue has appended `batch` (queues Q17). This group has had the original jobs.
+    #[mutation(RedriveToAllGroups => false)]
+    pub(super) fn is_for_other_group(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
+        if !is_redriven(header, batch) {
+            return false;
+        }
+        let plain = header.plain_records(batch, RecordIter::max_decompressed());
+        self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
+        let Ok(plain) = plain else { return false };
+        let Ok(headers) = RawRecord::take(&mut &*plain).and_then(|first| first.headers()) else { return false };
+        let mark = Some(REDRIVE_GROUP.as_bytes());
+        let own = Some(self.group.as_bytes());
+        headers.flatten().any(|(name, group)| name == mark && group != own)
     }
 
     fn is_spent(&self) -> bool {

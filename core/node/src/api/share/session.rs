@@ -17,7 +17,6 @@ use std::sync::Arc;
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{Job, LeaseCall, MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
-use millrace_metadata::membership::Feature;
 use millrace_pools::Kind;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
@@ -29,6 +28,7 @@ use crate::api::{Context, Outbox, groups};
 use crate::call::Call;
 use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
 use crate::front_state::FrontState;
+use crate::policy::GroupPolicy;
 
 /// The session epoch that opens a session.
 const OPEN_EPOCH: i32 = 0;
@@ -65,7 +65,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     let key = permitted(cx, request.group, request.member)?;
     let closes = request.epoch == CLOSE_EPOCH;
     let image = cx.image();
-    let is_queue = image.is_queue(&key.0) && image.membership().supports(Feature::SlowJobs);
+    let has_long_locks = GroupPolicy::of(&image, &key.0).has_long_locks();
     let has_acks = request.named.iter().any(|(_, batches)| !batches.is_empty());
     find(cx, &key, request.epoch, is_fetch, has_acks)?;
     let mut named: BTreeMap<TopicPartition, Vec<_>> = BTreeMap::new();
@@ -74,12 +74,12 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     }
     let part = |(at, batches): (_, Vec<_>)| {
         let mut part = Part::named(at, &batches, request.renews);
-        part.relays = is_queue;
+        part.relays = has_long_locks;
         (at, part)
     };
     let sessions = &mut cx.connection.share_sessions;
     let Some(session) = sessions.get_mut(&key) else {
-        if !is_queue || !has_acks || named.len() > MAX_PARTITIONS {
+        if !has_long_locks || !has_acks || named.len() > MAX_PARTITIONS {
             return Err(ErrorCode::ShareSessionNotFound.into());
         }
         // Finished jobs count without a session too. The worker learns of the loss when it only fetches.
@@ -123,7 +123,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     parts.rotate_left(turn.unwrap_or(0));
     session.fetches = session.fetches.wrapping_add(usize::from(is_fetch));
     session.held = parts.iter().map(Part::decided).fold(session.held, u64::saturating_sub);
-    session.worked_at = is_queue.then_some(cx.now.instant);
+    session.worked_at = has_long_locks.then_some(cx.now.instant);
     let origin = origin(cx.shared, session.connection, session.response);
     if closes {
         sessions.remove(&key);

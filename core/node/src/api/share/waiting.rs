@@ -24,12 +24,14 @@ use millrace_types::{ErrorCode, Instant};
 
 use super::offer::{MAX_DECOMPRESSED, Offers, ReadSettings, Wanted};
 use super::part::Part;
+use super::planned;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::access::Resource;
 use crate::api::{Context, Event, Progress, Step, Waiting};
 use crate::call::Answer;
 use crate::connection_state::{ShareSessionKey, SharedPartition};
 use crate::fetch_session::NO_SESSION;
+use crate::policy::Policy;
 use crate::wire::{Frame, WireError};
 
 /// The pause after a failed call.
@@ -219,8 +221,8 @@ impl PendingShareRequest {
                 continue;
             };
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
-                let is_scheduled = image.topic_by_id(part.own.topic).is_some_and(|topic| topic.settings.is_scheduled);
-                let now = is_scheduled.then_some(cx.now.wall);
+                let has_due_times = Policy::of_partition(&image, part.own).is_some_and(Policy::has_due_times);
+                let now = has_due_times.then_some(cx.now.wall);
                 offers.add(cx.tiers(&view), now, part, &mut exchange);
             }
             exchanges.push((at, exchange));
@@ -252,7 +254,7 @@ impl PendingShareRequest {
         for (at, result) in indexes.into_iter().zip(answer.0) {
             if let Some(part) = self.parts.get_mut(at) {
                 if let Some(plan) = &result.plan {
-                    cx.shared.delays.report((part.own, self.key.0.clone()), plan.room, cx.now.instant);
+                    planned::note_room(cx, &self.key.0, part.own, plan);
                 }
                 part.exchanged(cx, result, &mut budget);
             }

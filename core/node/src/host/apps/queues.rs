@@ -20,19 +20,13 @@ const MAX_OPEN: usize = 16_384;
 
 /// The calls without an answer.
 #[derive(Debug, Default)]
-pub(in crate::host) struct QueueCalls {
+pub(super) struct QueueCalls {
     open: BTreeMap<u64, (TopicPartition, Box<QueueQuestion>)>,
     last_token: u64,
 }
 
 impl QueueCalls {
-    pub(in crate::host) fn ask(
-        &mut self,
-        now: Now,
-        at: TopicPartition,
-        question: Box<QueueQuestion>,
-        host: &mut impl Host,
-    ) {
+    pub(super) fn ask(&mut self, now: Now, at: TopicPartition, question: Box<QueueQuestion>, host: &mut impl Host) {
         let front = Arc::clone(&host.context().front);
         let Some(view) = front.directory.partition(&at) else { return };
         let claim = front.delays.unread.lock().claim(&(at, Arc::clone(&question.queue)), now.wall);
@@ -64,7 +58,7 @@ impl QueueCalls {
         send_call(now, ReplyTo { caller: Caller::Queues, token: self.last_token }, Call::Routed(call), host);
     }
 
-    pub(in crate::host) fn answered(&mut self, token: u64, answer: &RoutedAnswer, host: &mut impl Host) {
+    pub(super) fn answered(&mut self, token: u64, answer: &RoutedAnswer, host: &mut impl Host) {
         let Some((at, question)) = self.open.remove(&token) else { return };
         let backlog = if let RoutedAnswer::Data(body) = answer { Backlog::decode(body).ok() } else { None };
         let front = Arc::clone(&host.context().front);

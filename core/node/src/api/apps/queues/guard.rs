@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, GroupId,
+};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{JobCounts, Refusal, ShareCall};
 use millrace_metadata::config::{QUEUE_GUARD_ENABLE, SHARE_AUTO_OFFSET_RESET, SHARE_GUARD_ENABLE};
@@ -42,12 +45,12 @@ pub(in crate::api) struct Guard<K> {
 }
 
 impl<K: Ord + Send + 'static> Guard<K> {
-    pub(in crate::api) const fn new() -> Self {
+    const fn new() -> Self {
         Self { items: BTreeMap::new(), count: 0, holds: BTreeMap::new(), refused: BTreeMap::new() }
     }
 
     /// Adds an item that the client may change, unless it is known.
-    pub(in crate::api) fn add(&mut self, item: K, stakes: impl FnOnce() -> Vec<Stake>) {
+    fn add(&mut self, item: K, stakes: impl FnOnce() -> Vec<Stake>) {
         if self.items.contains_key(&item) || self.refused.contains_key(&item) {
             return;
         }
@@ -207,6 +210,96 @@ fn refusal(cx: &Context<'_>, stake: &Stake, has_jobs: Option<bool>) -> Option<It
 /// The refusal of a request that succeeds or fails as a whole.
 pub(in crate::api) fn first<K>(refused: &BTreeMap<K, ItemError>) -> Option<Refusal> {
     refused.values().next().map(|error| Refusal::new(error.code, &error.message))
+}
+
+/// The stakes of deleting the `groups` that the client may delete.
+pub(in crate::api) fn of_group_deletions(cx: &Context<'_>, groups: &[GroupId]) -> Guard<GroupId> {
+    let image = cx.image();
+    let mut guard = Guard::new();
+    for id in groups {
+        if image.is_queue(id) && cx.allows(Operation::Delete, Resource::Group(id)) {
+            guard.add(id.clone(), || stakes::of_forgetting(&image, id, Place::Anywhere));
+        }
+    }
+    guard
+}
+
+/// The stakes of making a share group forget the topics of `request`.
+pub(in crate::api) fn of_offset_deletions(
+    cx: &Context<'_>,
+    request: &DeleteShareGroupOffsetsRequest,
+) -> Guard<TopicId> {
+    let image = cx.image();
+    let id = &request.group_id;
+    let mut guard = Guard::new();
+    if !cx.allows(Operation::Delete, Resource::Group(id)) {
+        return guard;
+    }
+    for topic in request.topics.iter().filter_map(|named| image.topic(&named.topic_name)) {
+        if cx.allows(Operation::Read, Resource::Topic(&topic.name)) {
+            guard.add(topic.id, || stakes::of_forgetting(&image, id, Place::Topic(topic.id)));
+        }
+    }
+    guard
+}
+
+/// The beginning of the client id of a link. Any client can choose it, or send a state of deliveries. That gives no
+/// permission: the ACLs of this request also allow it to accept every job. The guard only prevents mistakes.
+const LINK_CLIENT_ID: &str = "millrace-mirror-";
+
+/// The stakes of setting the start offsets of `request`.
+pub(in crate::api) fn of_start_offsets(
+    cx: &Context<'_>,
+    request: &AlterShareGroupOffsetsRequest,
+) -> Guard<TopicPartition> {
+    let image = cx.image();
+    let id = &request.group_id;
+    let mut guard = Guard::new();
+    // A link that moves a queue back skips the jobs that the other cluster has finished.
+    let is_link = cx.client_id.starts_with(LINK_CLIENT_ID);
+    if is_link || !image.is_queue(id) || !cx.allows(Operation::Read, Resource::Group(id)) {
+        return guard;
+    }
+    for named in &request.topics {
+        let topic = image.topic(&named.topic_name).filter(|it| cx.allows(Operation::Read, Resource::Topic(&it.name)));
+        let Some(topic) = topic else { continue };
+        for wanted in named.partitions.iter().filter(|it| topic.assignment(it.partition_index).is_some()) {
+            let at = TopicPartition::new(topic.id, wanted.partition_index);
+            guard.add(at, || stakes::of_start(&image, id, at, wanted.start_offset));
+        }
+    }
+    guard
+}
+
+/// The offset for which -1 stands in each guarded partition: its end before the check, since no guard sees later jobs.
+/// It is `None` if this broker does not know that end.
+pub(in crate::api) type Ends = BTreeMap<TopicPartition, Option<Offset>>;
+
+/// The stakes of deleting the records of `request`, by partition and offset.
+pub(in crate::api) fn of_record_deletions(
+    cx: &Context<'_>,
+    request: &DeleteRecordsRequest,
+) -> (Guard<(TopicPartition, Offset)>, Ends) {
+    let image = cx.image();
+    let mut guard = Guard::new();
+    let mut of_topics = BTreeMap::new();
+    let mut ends = Ends::new();
+    for named in request.topics.iter().filter(|it| cx.allows(Operation::Delete, Resource::Topic(&it.name))) {
+        let Some(topic) = image.topic(&named.name) else { continue };
+        let whole =
+            of_topics.entry(topic.id).or_insert_with(|| stakes::of_deletion(&image, topic, Place::Topic(topic.id)));
+        if whole.is_empty() {
+            continue;
+        }
+        for wanted in &named.partitions {
+            let at = TopicPartition::new(topic.id, wanted.partition_index);
+            let view = cx.directory.partition(&at).filter(|it| it.leader_epoch().is_some() && it.reports_latest());
+            ends.insert(at, view.map(|view| view.log.high_watermark()));
+            let place = Place::Below(at, if wanted.offset == -1 { Offset::MAX } else { wanted.offset });
+            guard.add((at, wanted.offset), || whole.iter().map(|it| Stake { place, ..it.clone() }).collect());
+        }
+    }
+    (guard, ends)
 }
 
 /// An item of a command.
