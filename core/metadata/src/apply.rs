@@ -416,7 +416,9 @@ mod tests {
             let again = Broker { directory, incarnation, rack: rack.map(str::to_owned), ..broker(1) };
             one(&mut image, Change::RegisterBroker(again)).unwrap();
             let mut replay = crate::Replay::new(crate::LocalState::default());
-            crate::snapshot_records(&image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
+            for record in crate::snapshot_records(&image).unwrap().iter() {
+                replay.feed(record).unwrap();
+            }
             assert_eq!(replay.finish().unwrap().start_of(id), image.start_of(id), "a snapshot keeps the number");
             image.start_of(id).unwrap()
         };

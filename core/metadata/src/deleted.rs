@@ -46,7 +46,9 @@ mod tests {
     fn the_oldest_deletion_makes_room() {
         let id = |number: usize| TopicId(uuid::Uuid::from_u128(number as u128));
         let mut deleted = DeletedTopics::default();
-        (0..=MAX_DELETED).for_each(|number| deleted.record(id(number)));
+        for number in 0..=MAX_DELETED {
+            deleted.record(id(number));
+        }
         assert_eq!([0, 1, MAX_DELETED].map(|number| deleted.contains(id(number))), [false, true, true]);
         assert_eq!(deleted.to_vec().len(), MAX_DELETED);
     }

@@ -14,7 +14,7 @@ use millrace_types::{BrokerId, DirectoryId, Timestamp, TopicId, TopicPartition};
 use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
-use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings};
+use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
 use crate::deleted::DeletedTopics;
 use crate::force::generation_of;
 use crate::identity::{Acceptor, Proposal};
@@ -400,7 +400,7 @@ impl Image {
     /// registrations, so each broker keeps its own values until the upgrade is finalized.
     pub(crate) fn follow_policy(&mut self) {
         let is_shared = self.membership.supports(Feature::SharedDefaults);
-        let mut agreed = crate::config::policy::agreed(self.brokers.values().filter(|_| is_shared));
+        let mut agreed = if is_shared { policy::agreed(self.brokers.values()) } else { BTreeMap::new() };
         let kept = &self.membership.switches;
         agreed.retain(|key, _| !kept.contains_key(key));
         let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
@@ -417,8 +417,10 @@ impl Image {
     #[must_use]
     pub fn replication_factor(&self, key: BrokerKey<i64>) -> i16 {
         let layers = self.layers();
-        let sized = layers.factor.filter(|_| !layers.is_set(key));
-        let factor = sized.map_or_else(|| layers.get(key), |factor| factor as i64);
+        let factor = match layers.factor {
+            Some(sized) if !layers.is_set(key) => sized as i64,
+            _ => layers.get(key),
+        };
         i16::try_from(factor).unwrap_or(i16::MAX)
     }
 

@@ -346,7 +346,9 @@ mod tests {
             for assignment in placed(&image, factor) {
                 assert!(assignment.replicas.iter().all(|id| id.0 <= 3), "{assignment:?}");
                 assert_eq!(assignment.witness.is_some(), factor == 2, "{assignment:?}");
-                assignment.witness.into_iter().for_each(|id| *held.entry(id).or_default() += 1);
+                if let Some(id) = assignment.witness {
+                    *held.entry(id).or_default() += 1;
+                }
             }
             let each = if factor == 2 { vec![(BrokerId(101), 6), (BrokerId(102), 6)] } else { Vec::new() };
             assert_eq!(held.into_iter().collect::<Vec<_>>(), each);

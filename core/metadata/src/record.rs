@@ -62,12 +62,16 @@ impl Restored {
     #[must_use]
     pub fn chosen(&self) -> Image {
         let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.as_ref());
-        let applied = accepted.filter(|_| self.image.acceptors().len() == 1).and_then(|(_, entry)| {
+        if self.image.acceptors().len() == 1
+            && let Some((_, entry)) = accepted
+        {
             let mut image = self.image.clone();
             // The metadata log reports an entry that cannot be applied.
-            apply_encoded(&mut image, entry).ok().map(|_| image)
-        });
-        applied.unwrap_or_else(|| self.image.clone())
+            if apply_encoded(&mut image, entry).is_ok() {
+                return image;
+            }
+        }
+        self.image.clone()
     }
 }
 
@@ -417,7 +421,9 @@ impl Replay {
         let Some(hash) = ChainHash::parse(&head.hash) else {
             return Err(ReplayError::Hash { epoch: head.epoch, expected: head.hash, found: ChainHash::default() });
         };
-        head.deleted.iter().for_each(|id| std::sync::Arc::make_mut(&mut self.image.deleted).record(*id));
+        for id in head.deleted.iter() {
+            std::sync::Arc::make_mut(&mut self.image.deleted).record(*id);
+        }
         self.snapshot = Some(Pending { epoch: head.epoch, hash, next: 0, parts: head.parts });
         self.complete();
         Ok(())

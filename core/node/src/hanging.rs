@@ -149,7 +149,8 @@ impl HangingTransactions {
         let view = self.directory.partition(&at).filter(|view| view.leader_epoch().is_some())?;
         let token = view.verification_token(TransactionFlow::V1);
         view.log.open_transaction(transaction.producer.id).filter(|open| *open == transaction)?;
-        let inherited = view.inherited(transaction).filter(|_| image.membership().supports(Feature::MarkerHistory));
+        let has_history = image.membership().supports(Feature::MarkerHistory);
+        let inherited = if has_history { view.inherited(transaction) } else { None };
         if inherited.is_none() && !is_overdue {
             return None;
         }

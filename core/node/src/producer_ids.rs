@@ -100,7 +100,9 @@ impl ProducerIds {
     /// Discards all but `count` of the ids that are left.
     #[cfg(test)]
     pub(crate) fn leave(&self, count: u64) {
-        self.left.lock().iter_mut().for_each(|left| left.start = left.end - count);
+        if let Some(left) = &mut *self.left.lock() {
+            left.start = left.end - count;
+        }
     }
 }
 

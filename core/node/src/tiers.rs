@@ -118,7 +118,7 @@ impl TierTotals {
         all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
         if !image.has_uploads() && !directory.store().is_verified() {
             // No segment waits. Only the executor, which knows the age of the points, has work that stalls.
-            let purge_failure = all.problem.filter(|_| all.points.0.age(now).is_some());
+            let purge_failure = if all.points.0.age(now).is_some() { all.problem } else { None };
             return Self { purge_failure, ..Self::default() };
         }
         all.read_failure = read_failure(&front.remote, now);

@@ -81,7 +81,11 @@ impl Adopted {
             TopicUpdate::Promote(promotion) => self.promotion = Some(*promotion),
             TopicUpdate::Returned(returned) => self.returned.extend(returned),
             TopicUpdate::Owner(owner) => self.fence_owner = *owner,
-            TopicUpdate::Gaps(gaps) => gaps.iter().for_each(|(number, gap)| self.add_gap(*number, gap.clone())),
+            TopicUpdate::Gaps(gaps) => {
+                for (number, gap) in gaps {
+                    self.add_gap(*number, gap.clone());
+                }
+            }
             TopicUpdate::Stray(stray) => self.stray.extend(stray.clone()),
             TopicUpdate::Stage(stage) => self.return_stage = Some(*stage),
         }

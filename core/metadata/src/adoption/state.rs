@@ -213,7 +213,10 @@ impl Returned {
     #[must_use]
     pub fn follows(&self, old: &Self) -> bool {
         // Expiries at the source move its end by themselves. The run that finds them needs another producer.
-        let expected = old.sending.filter(|_| self.upto != old.upto).map_or(old.source_end, |(_, end)| end);
+        let expected = match old.sending {
+            Some((_, end)) if self.upto != old.upto => end,
+            _ => old.source_end,
+        };
         (self.upto, self.sending.is_some()) >= (old.upto, old.sending.is_some())
             && (old.producer.is_none_or(|producer| self.producer == Some(producer)) || self.source_end > expected)
     }

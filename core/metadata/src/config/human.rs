@@ -146,7 +146,7 @@ fn factor(word: &str, unit: Unit) -> Result<Option<u128>, String> {
 }
 
 fn bytes(word: &str) -> Option<u128> {
-    let power = |text: &str| "kmgtpe".find(text).filter(|_| text.len() == 1).and_then(|at| u32::try_from(at + 1).ok());
+    let power = |text: &str| if text.len() == 1 { u32::try_from("kmgtpe".find(text)? + 1).ok() } else { None };
     if matches!(word, "b" | "byte" | "bytes") {
         return Some(1);
     }

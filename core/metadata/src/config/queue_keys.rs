@@ -77,7 +77,7 @@ pub(super) fn safe_default(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
 ) -> Option<&'static str> {
-    let inherited = || layers.topic_value(overrides, key).filter(|_| !overrides.contains_key(key.name));
+    let inherited = || if overrides.contains_key(key.name) { None } else { layers.topic_value(overrides, key) };
     if key.name == CLEANUP_POLICY.name && !queue_names(overrides).is_empty() {
         inherited()?.contains("compact").then_some("delete")
     } else if key.name == RETENTION_BYTES.name && TAKES_DEAD_LETTERS.is_true_in(overrides) {

@@ -136,7 +136,8 @@ pub(crate) fn decide(kept: &Values, brokers: &[&Values], has_acls: bool) -> Valu
                 let first = commonest(&on).filter(|(_, count)| is_one_enough || 2 * count > brokers.len());
                 // Most brokers rely on the default, which must then hold against the few that name another value.
                 let is_outvoted = !votes.is_empty() && 2 * votes.len() < brokers.len();
-                first.map(|(value, _)| value).or_else(|| default.as_deref().filter(|_| is_outvoted))
+                let fallback = if is_outvoted { default.as_deref() } else { None };
+                first.map(|(value, _)| value).or(fallback)
             }
         };
         match value.filter(|value| !switch.is_off(value)) {
@@ -175,7 +176,7 @@ impl Switch {
         } else if self.first == First::WithAuthorizer {
             // A file with ACLs speaks for these keys even without their lines, so that removing a line revokes.
             let users = (name == SUPER_USERS.name).then(|| Vec::from_iter(super_users(config)).join(";"));
-            users.or_else(|| config.value(self.key)).filter(|_| class == AuthorizerClass::Standard)
+            if class == AuthorizerClass::Standard { users.or_else(|| config.value(self.key)) } else { None }
         } else if name == SCHEMA_REGISTRY_ENABLE.name && !config.get(SCHEMA_REGISTRY_LISTENER).is_empty() {
             Some("true".to_owned())
         } else if name == LOG_RETENTION_BYTES.name {

@@ -157,7 +157,9 @@ impl Gossip {
         if let Some(peer) = self.peers.get_mut(&packet.header.src.broker()) {
             peer.note_datagram();
         }
-        std::mem::take(&mut packet.reports).into_iter().for_each(|report| self.learn(report, out));
+        for report in std::mem::take(&mut packet.reports) {
+            self.learn(report, out);
+        }
         self.answer_verdict(&packet.verdict);
         // The sender may have addressed an earlier identity of this broker. Readdress the message to the current
         // identity, so that it is answered. The sender learns the new identity from the answer.
@@ -246,7 +248,7 @@ impl Gossip {
         let verdict = listed.cloned().unwrap_or_else(|| Member::alive(to));
         // Attach this broker's load report to `Announce` (a request for the member list) and to its answer, `Feed`.
         // Otherwise a broker that has just started would wait up to 30 s for the other brokers' next reports.
-        let own = self.own.last().filter(|_| matches!(header.message, Message::Announce | Message::Feed));
+        let own = if matches!(header.message, Message::Announce | Message::Feed) { self.own.last() } else { None };
         Some(GossipEffect::Send { to: to.broker(), payload: Packet::encode(&verdict, own, message) })
     }
 }

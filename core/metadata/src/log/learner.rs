@@ -52,8 +52,11 @@ impl Log {
     /// One acceptance is a majority then, so the entry is chosen. Returns `true` if there is such an entry, even if it
     /// is not durable yet.
     pub(super) fn learn_own_cell(&mut self) -> bool {
+        if !self.is_sole() {
+            return false;
+        }
         let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.clone());
-        let Some((ballot, value)) = accepted.filter(|_| self.is_sole()) else { return false };
+        let Some((ballot, value)) = accepted else { return false };
         if self.journal.has_accepted(self.head.epoch() + 1, ballot) {
             self.learn_and_broadcast(value);
         }
@@ -124,7 +127,9 @@ impl Log {
         if let Some(own) = self.contradict(from, epoch, other) {
             let others: Vec<_> = self.sessions.brokers().filter(|broker| *broker != from.broker).collect();
             self.halt(HaltReason::Hash { epoch, own, other, from });
-            others.into_iter().for_each(|broker| self.report_split(broker));
+            for broker in others {
+                self.report_split(broker);
+            }
         }
     }
 

@@ -97,7 +97,7 @@ impl Log {
             !health.current.iter().any(|id| *id < self.me.broker && !self.maintenance.degraded.contains(id));
         let witnessing = if is_lowest { self.witnessing(&health) } else { None };
         let duties = [acceptors, admission, self.opening(&health), self.raising(&health), witnessing];
-        duties.into_iter().flatten().filter(|_| is_lowest).min_by_key(|(at, _)| *at)
+        if is_lowest { duties.into_iter().flatten().min_by_key(|(at, _)| *at) } else { None }
     }
 
     fn health(&mut self) -> Health {

@@ -123,7 +123,9 @@ fn a_different_hash_at_the_same_epoch_stops_the_log() {
     let mut log = log(1, 1);
     let [token] = writes(&step(&mut log, Event::Start))[..] else { panic!("one write") };
     step(&mut log, Event::Persisted { token });
-    [2, 3].into_iter().for_each(|id| drop(step(&mut log, Event::SessionUp(process(id)))));
+    for id in [2, 3] {
+        drop(step(&mut log, Event::SessionUp(process(id))));
+    }
     let message = Message::Status { applied: 1, hash: ChainHash::default() };
     let mut effects = step(&mut log, Event::Receive { from: process(2), message });
     assert!(matches!(log.halted(), Some(HaltReason::Hash { epoch: 1, .. })));
@@ -166,7 +168,9 @@ fn fuzz_peers() {
         let mut log = log(1, 3);
         let mut token = 0;
         step(&mut log, Event::Start);
-        [2, 3].into_iter().for_each(|id| drop(step(&mut log, Event::SessionUp(process(id)))));
+        for id in [2, 3] {
+            drop(step(&mut log, Event::SessionUp(process(id))));
+        }
         for (kind, a, b, c) in messages.iter().take(40) {
             let from = process(2 + i32::from(*c & 1));
             let (a, b) = if *c & 2 == 0 { (*a % 3, *b % 3) } else { (*a, *b) };

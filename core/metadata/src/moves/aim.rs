@@ -51,8 +51,10 @@ pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broke
 /// broker.
 #[must_use]
 pub fn has_safer_witness(image: &Image, known: &Assignment, is_reachable: impl Fn(BrokerId) -> bool) -> bool {
-    let exposed = known.witness.filter(|_| known.reassignment.is_none() && fatal_rack(image, known).is_some());
-    let Some(witness) = exposed else { return false };
+    let Some(witness) = known.witness else { return false };
+    if known.reassignment.is_some() || fatal_rack(image, known).is_none() {
+        return false;
+    }
     let taken: Vec<_> = image.brokers().keys().copied().filter(|id| !is_reachable(*id)).chain(known.hosts()).collect();
     Witnesses::of(image).safer(&known.replicas, witness, &taken, 0).is_some()
 }

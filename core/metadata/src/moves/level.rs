@@ -60,7 +60,9 @@ pub(super) struct Balancer {
 impl Balancer {
     /// Adds the replicas of the partition at index `item` to the candidates for moving.
     pub(super) fn offer(&mut self, layout: &Layout, item: usize) {
-        layout.items[item].hosts.iter().for_each(|host| self.stock(layout, item, *host));
+        for host in layout.items[item].hosts.iter() {
+            self.stock(layout, item, *host);
+        }
     }
 
     fn stock(&mut self, layout: &Layout, item: usize, host: usize) {

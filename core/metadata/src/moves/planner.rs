@@ -199,7 +199,7 @@ impl Planner {
         let need = self.need(topic, partition, known, &hosts);
         if need.is_some() || (self.levels && known.reassignment.is_none() && !self.is_outrun_by(measured)) {
             self.needs.extend(need);
-            let staying = known.target_witness().filter(|_| !self.moves_witness(known));
+            let staying = if self.moves_witness(known) { None } else { known.target_witness() };
             let witness = staying.and_then(|id| self.layout.position(id));
             let needs_witness = known.replicas.iter().any(|id| self.absent.avoided.contains(id));
             self.layout.items.push(Item { partition, hosts, witness, needs_witness, load, is_changed: false });
@@ -214,8 +214,8 @@ impl Planner {
 
     /// Whether this is an automatic rebalance whose copy of a partition with this `load` might never catch up.
     fn is_outrun_by(&self, load: Load) -> bool {
-        let rate = self.operation.bytes_per_second.filter(|_| self.operation.kind.is_automatic_rebalance());
-        rate.is_some_and(|rate| load.rate > rate / MAX_MOVES_PER_BROKER as u64)
+        self.operation.kind.is_automatic_rebalance()
+            && self.operation.bytes_per_second.is_some_and(|rate| load.rate > rate / MAX_MOVES_PER_BROKER as u64)
     }
 
     /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,

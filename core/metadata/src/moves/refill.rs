@@ -35,7 +35,10 @@ pub(super) fn refill(layout: &mut Layout, need: &ReplicaNeed) -> bool {
     if hosts.len() < need.least.max(1) {
         return false;
     }
-    if let Some(rank) = least_leading(layout, &hosts).filter(|_| needs_leader && hosts.first() != before.first()) {
+    if needs_leader
+        && hosts.first() != before.first()
+        && let Some(rank) = least_leading(layout, &hosts)
+    {
         hosts.swap(0, rank);
     }
     let is_complete = hosts.len() >= need.wanted;

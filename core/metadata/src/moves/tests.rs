@@ -29,7 +29,9 @@ impl Model {
     /// One broker for each of `racks`, and one partition for each of `loads`. Rack 0 stands for no rack.
     fn new(racks: &[usize], replicas: i16, loads: Vec<Load>) -> Self {
         let mut model = Self { image: image(0, &[]), loads };
-        racks.iter().for_each(|rack| model.add(*rack));
+        for rack in racks.iter() {
+            model.add(*rack);
+        }
         let partitions = i32::try_from(model.loads.len()).unwrap();
         model.put(place(
             &model.image,
@@ -104,7 +106,9 @@ impl Model {
     fn sums(&self, figure: impl Fn(Load) -> u64) -> BTreeMap<BrokerId, u64> {
         let mut sums: BTreeMap<BrokerId, u64> = self.image.data_brokers().map(|broker| (broker.id, 0)).collect();
         for (replicas, load) in self.replicas().iter().zip(&self.loads) {
-            replicas.iter().for_each(|id| *sums.entry(*id).or_default() += figure(*load));
+            for id in replicas.iter() {
+                *sums.entry(*id).or_default() += figure(*load);
+            }
         }
         sums
     }
@@ -114,7 +118,9 @@ impl Model {
     fn ideal(&self, replicas: usize) -> BTreeMap<BrokerId, f64> {
         let copy = self.loads.iter().map(|load| load.bytes as f64).sum::<f64>();
         let mut racks: BTreeMap<_, Vec<BrokerId>> = BTreeMap::new();
-        self.image.data_brokers().for_each(|broker| racks.entry(&broker.rack).or_default().push(broker.id));
+        for broker in self.image.data_brokers() {
+            racks.entry(&broker.rack).or_default().push(broker.id);
+        }
         let mut racks: Vec<Vec<BrokerId>> = racks.into_values().collect();
         racks.sort_by_key(|rack| std::cmp::Reverse(rack.len()));
         let mut bytes = copy * replicas as f64;
@@ -200,7 +206,9 @@ fn random_clusters_end_level_with_little_movement_and_lose_no_rack() {
 #[test]
 fn empty_partitions_and_preferred_leaders_are_spread_by_their_number() {
     let mut model = Model::new(&[0], 1, vec![Load::default(); 20]);
-    (0..4).for_each(|_| model.add(0));
+    for _ in 0..4 {
+        model.add(0);
+    }
     assert_eq!(model.run(OperationKind::Rebalance { replicas: Some(3) }), 0);
     assert!(model.replicas().iter().all(|replicas| replicas.len() == 3));
     assert_eq!(spread(model.sums(|_| 1).into_values()), 0);

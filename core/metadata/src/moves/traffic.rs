@@ -52,7 +52,9 @@ impl Traffic {
     #[must_use]
     pub fn of(image: &Image) -> Self {
         let mut traffic = Self::default();
-        moving(image).for_each(|(partition, _, assignment)| traffic.note(partition, assignment));
+        for (partition, _, assignment) in moving(image) {
+            traffic.note(partition, assignment);
+        }
         traffic
     }
 
@@ -123,5 +125,6 @@ impl Places {
 fn occupied(known: &Assignment, to: &[BrokerId], keeps_witness: bool) -> BTreeSet<BrokerId> {
     let gaining = to.iter().filter(|id| !known.replicas.contains(id));
     let losing = known.replicas.iter().filter(|id| !to.contains(id));
-    gaining.chain(losing).copied().chain(known.witness.filter(|_| !keeps_witness)).collect()
+    let former_witness = if keeps_witness { None } else { known.witness };
+    gaining.chain(losing).copied().chain(former_witness).collect()
 }

@@ -141,8 +141,11 @@ fn finalize(image: &Image, lost: &[BrokerId]) -> CommandPlan {
     }
     let level = Change::Membership(MembershipChange::SetFeature(image.local().release_level));
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
-    let shrunk =
-        internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().supports(Feature::Compaction));
+    let shrunk = if image.membership().supports(Feature::Compaction) {
+        None
+    } else {
+        internal_topic::shrink_offsets_segments(image)
+    };
     let changes = std::iter::once(level).chain(sizing(image)).chain(brokers).chain(shrunk);
     CommandPlan::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
 }

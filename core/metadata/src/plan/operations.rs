@@ -70,7 +70,10 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move], stuck: &[S
     let mut seen = BTreeSet::new();
     for step in moves {
         let partition = TopicPartition::new(step.topic, step.partition);
-        let Some(topic) = image.topic_by_id(step.topic).filter(|_| seen.insert(partition)) else { continue };
+        if !seen.insert(partition) {
+            continue;
+        }
+        let Some(topic) = image.topic_by_id(step.topic) else { continue };
         let Some(known) = topic.assignment(step.partition) else { continue };
         if !is_as_planned(known, step) || !is_valid(image, topic, step) {
             continue;
@@ -126,7 +129,7 @@ fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment,
     let choose = |except: &[BrokerId]| witnesses.choose(&step.to, except, turn);
     let witness = kept.or_else(|| choose(&avoided)).or_else(|| choose(&taken))?;
     let is_named = present().filter_map(|id| successor_of(image, id)).any(|broker| broker.id == witness);
-    witnesses.safer(&step.to, witness, &avoided, turn).filter(|_| !is_named).or(Some(witness))
+    if is_named { Some(witness) } else { witnesses.safer(&step.to, witness, &avoided, turn).or(Some(witness)) }
 }
 
 /// Ends an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal), that

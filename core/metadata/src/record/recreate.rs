@@ -82,11 +82,9 @@ impl Traces {
             else {
                 continue;
             };
-            Entry::decode(changes.get().as_bytes())
-                .unwrap_or_default()
-                .changes
-                .into_iter()
-                .for_each(|it| self.note(it));
+            for change in Entry::decode(changes.get().as_bytes()).unwrap_or_default().changes {
+                self.note(change);
+            }
             self.records.push(record.to_vec());
         }
     }

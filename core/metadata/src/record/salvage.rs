@@ -71,7 +71,9 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
 #[mutation(ForceRepeatsNumbers)]
 pub(crate) fn skip_numbers(image: &mut Image) {
     crate::apply::apps::note_lost_entries(image);
-    Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += SKIPPED_NUMBERS);
+    for start in Arc::make_mut(&mut image.starts).values_mut() {
+        *start += SKIPPED_NUMBERS;
+    }
     // Release 0.1.0 reserves no ranges, and cannot read their count.
     if image.membership().supports(Feature::DynamicMembership) {
         Arc::make_mut(&mut image.membership).producer_id_ranges += SKIPPED_NUMBERS;

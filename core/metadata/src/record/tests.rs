@@ -108,7 +108,9 @@ fn a_directory_is_bound_to_its_broker_and_cluster() {
     let (_, records) = journal();
     let finish = |cluster: &str, broker: &Broker| {
         let mut replay = Replay::new(local());
-        records.iter().for_each(|record| replay.feed(record).unwrap());
+        for record in records.iter() {
+            replay.feed(record).unwrap();
+        }
         replay.restore_for(cluster, broker).map(|restored| restored.image)
     };
     assert!(finish("c", &broker(1)).is_ok());

@@ -132,10 +132,10 @@ impl Acls {
 
     /// Returns the other hosts of ACLs that match the IP address `host`: its ranges and its unusual spellings.
     pub(super) fn aliases_of(&self, host: &str) -> Vec<&str> {
-        let Some(address) = Some(host).filter(|_| self.ranges.len() + self.spellings.len() > 0).and_then(ip_address)
-        else {
+        if self.ranges.len() + self.spellings.len() == 0 {
             return Vec::new();
-        };
+        }
+        let Some(address) = ip_address(host) else { return Vec::new() };
         let ranges = self.ranges.iter().filter(|(_, (range, _))| range.contains(address));
         ranges.map(|(text, _)| text.as_str()).chain(self.spellings_of(address)).collect()
     }
@@ -145,7 +145,10 @@ impl Acls {
     }
 
     fn count_spelling(&mut self, host: &str, change: isize) {
-        let Some(address) = ip_address(host).filter(|_| canonical_host(host) != host) else { return };
+        let Some(address) = ip_address(host) else { return };
+        if canonical_host(host) == host {
+            return;
+        }
         let probe = |known: &(IpAddr, String, usize)| (known.0, known.1.as_str()).cmp(&(address, host));
         let count = self.spellings.get(probe).map_or(0_usize, |known| known.2).saturating_add_signed(change);
         if count == 0 {

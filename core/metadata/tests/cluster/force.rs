@@ -23,7 +23,9 @@ fn require(holds: bool, text: &str) -> Result<(), String> {
 impl World {
     /// Crashes brokers, which do not start again by themselves.
     fn lose_for_good(&mut self, hosts: &[usize]) {
-        hosts.iter().for_each(|host| self.hosts[*host].crash(&mut self.rng));
+        for host in hosts.iter() {
+            self.hosts[*host].crash(&mut self.rng);
+        }
     }
 
     fn order(&mut self, at: usize, survivors: &[usize]) {
@@ -37,7 +39,9 @@ impl World {
         let disks = survivors.iter().map(|host| self.hosts[*host].replay());
         let disks = disks.map(|disk| (disk.image, disk.cell.and_then(|cell| cell.accepted)));
         let (mut image, accepted) = disks.max_by_key(|(image, accepted)| (image.epoch(), accepted.is_some())).unwrap();
-        accepted.iter().for_each(|(_, value)| drop(apply_encoded(&mut image, value).unwrap()));
+        for (_, value) in accepted.iter() {
+            drop(apply_encoded(&mut image, value).unwrap());
+        }
         image
     }
 
@@ -99,7 +103,9 @@ fn run(seed: u64) -> Result<(), String> {
     world.create(stays, "after");
 
     // They return together, and decide further entries before they meet the survivors.
-    lost.iter().for_each(|host| world.start(*host));
+    for host in lost.iter() {
+        world.start(*host);
+    }
     world.pass(2_000_000);
     world.create(lost[0], "given-up");
     world.pass(2_000_000);

@@ -229,7 +229,7 @@ proptest! {
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.
-            let command = reached(&image).filter(|_| number % 2 == 1).unwrap_or(command);
+            let command = if number % 2 == 1 { reached(&image).unwrap_or(command) } else { command };
             let items = if matches!(command, Command::FinishReassignment(_)) { 1 } else { items };
             let planned = plan(&image, &mut ids, command.clone());
             prop_assert!(answered(&planned.result, items), "{command:?}: {:?}", planned.result);
@@ -238,8 +238,8 @@ proptest! {
                 journal.push(entry_record(&entry, &image).unwrap());
             }
             prop_assert_eq!(image.check(), Ok(()));
-            for topic in image.topics().filter(|_| !image.membership().supports(Feature::Compaction)) {
-                prop_assert!(!topic.settings.compact || topic.internal, "{}", topic.name);
+            if !image.membership().supports(Feature::Compaction) { for topic in image.topics() {
+                prop_assert!(!topic.settings.compact || topic.internal, "{}", topic.name); }
             }
             if number == snapshot_at {
                 journal = snapshot_records(&image).unwrap();

@@ -146,7 +146,9 @@ fn an_outage_does_not_lengthen_the_backoff() {
         world.create(0, "t1");
         world.pass(100_000);
         world.lose(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]);
-        (0..3).for_each(|host| world.create(host, &format!("cut{host}")));
+        for host in 0..3 {
+            world.create(host, &format!("cut{host}"));
+        }
         world.pass(12_000_000);
         world.blocked.clear();
         world.keeps_trace = true;
@@ -169,7 +171,9 @@ fn competing_commands_are_decided_with_flushes_of_seconds_or_far_apart() {
         let vote = flush + 2 * delay;
         world.create(0, "first");
         world.pass(4 * vote);
-        (0..3).for_each(|host| world.create(host, &format!("t{host}")));
+        for host in 0..3 {
+            world.create(host, &format!("t{host}"));
+        }
         world.pass(30 * vote);
         let topics = world.hosts[0].log.as_ref().map(|log| log.image().topic_count());
         assert_eq!(topics, Some(4), "flushes of {flush} µs, delays of {delay} µs");

@@ -244,7 +244,9 @@ impl Context<'_> {
     /// the response cache, where nothing can be audited.
     pub(super) fn audit_refusals<'r>(&mut self, operation: Operation, resources: impl Iterator<Item = Resource<'r>>) {
         if self.authorizer().is_enabled() {
-            resources.take(super::answer::LARGE_RESPONSE_ITEMS).for_each(|resource| _ = self.may(operation, resource));
+            for resource in resources.take(super::answer::LARGE_RESPONSE_ITEMS) {
+                _ = self.may(operation, resource);
+            }
         }
     }
 

@@ -84,7 +84,7 @@ fn begin(
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let partition = TopicPartition::new(topic.id, wanted.partition_index);
-    if let Some(error) = refused.get(&(partition, wanted.offset)).filter(|_| !passes_corruption) {
+    if !passes_corruption && let Some(error) = refused.get(&(partition, wanted.offset)) {
         return Err(error.code);
     }
     let before = match ends.get(&partition).copied() {

@@ -154,7 +154,9 @@ mod tests {
     #[test]
     fn the_leader_is_a_voter_whoever_the_acceptors_are() {
         let mut admin = Admin::new(&[]);
-        (2..=4).for_each(|id| admin.broker(id));
+        for id in 2..=4 {
+            admin.broker(id);
+        }
         admin.world.set_reachable(3, true);
         for (acceptors, leader, observers) in [(&[1][..], 1, &[2, 3, 4][..]), (&[2, 3, 4], 3, &[1])] {
             set_acceptors(&admin, acceptors);

@@ -68,7 +68,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Asks for the high watermarks of the partitions that the groups have read, if the version has the lag, and responds.
 fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step, WireError> {
-    let read = groups.iter().filter(|_| cx.version >= 1).flat_map(|(_, result)| partitions(result));
+    let with_lag = if cx.version >= 1 { &groups[..] } else { &[] };
+    let read = with_lag.iter().flat_map(|(_, result)| partitions(result));
     let read: BTreeSet<TopicPartition> = read.filter_map(|(partition, _)| partition).collect();
     let read: Vec<TopicPartition> = read.into_iter().take(MAX_LAGS).collect();
     let calls = read.clone().into_iter().map(|partition| Call::Routed(RoutedCall::HighWatermark(partition)));
@@ -91,7 +92,8 @@ fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step
 fn partitions(result: &Offsets) -> impl Iterator<Item = (Option<TopicPartition>, &ShareOffset)> {
     result.iter().flatten().flat_map(|topic| {
         topic.partitions.iter().map(move |offset| {
-            (topic.id.filter(|_| offset.start >= 0).map(|id| TopicPartition::new(id, offset.partition)), offset)
+            let id = if offset.start >= 0 { topic.id } else { None };
+            (id.map(|id| TopicPartition::new(id, offset.partition)), offset)
         })
     })
 }

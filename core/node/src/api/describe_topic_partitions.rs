@@ -74,7 +74,9 @@ fn describe(
         let names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
         let (visible, hidden): (Vec<&str>, Vec<&str>) =
             names.range(start.topic.as_str()..).copied().partition(|name| is_visible(name));
-        hidden.into_iter().for_each(|name| page.refuse(name));
+        for name in hidden {
+            page.refuse(name);
+        }
         for name in visible {
             if !page.add(name, start.first_of(name)) {
                 break;

@@ -185,7 +185,7 @@ fn answer_all(version: i16, keys: Vec<Key>, find: impl Fn(&str) -> CoordinatorRe
         let one = coordinators.next().unwrap_or_default();
         FindCoordinatorResponse::default()
             .with_error_code(one.error_code)
-            .with_error_message(one.error_message.filter(|_| version >= 1))
+            .with_error_message(if version >= 1 { one.error_message } else { None })
             .with_node_id(one.node_id)
             .with_host(one.host)
             .with_port(one.port)

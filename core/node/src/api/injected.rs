@@ -69,7 +69,7 @@ pub(crate) fn topics_of(
         }
         ApiKey::Fetch => {
             let request: m::FetchRequest = wire::decode(body, version)?;
-            let session = shared.fetch_sessions.get(request.session_id).filter(|_| request.session_epoch > 0);
+            let session = if request.session_epoch > 0 { shared.fetch_sessions.get(request.session_id) } else { None };
             let kept = session.map(|session| session.lock().topics()).unwrap_or_default();
             let kept = kept.into_iter().map(|topic| match topic {
                 TopicKey::Name(text) => text.to_string(),

@@ -66,14 +66,14 @@ fn joined_response(version: i16, joined: JoinedGroup) -> JoinGroupResponse {
     let members = joined.members.iter().map(|member| {
         JoinGroupResponseMember::default()
             .with_member_id(string(&member.member_id))
-            .with_group_instance_id(member.instance_id.as_deref().filter(|_| version >= 5).map(string))
+            .with_group_instance_id(if version >= 5 { member.instance_id.as_deref().map(string) } else { None })
             .with_metadata(member.metadata.clone())
     });
     let protocol = joined.protocol.as_deref().map(string);
     JoinGroupResponse::default()
         .with_error_code(joined.error.code())
         .with_generation_id(joined.generation)
-        .with_protocol_type(joined.protocol_type.as_deref().filter(|_| version >= 7).map(string))
+        .with_protocol_type(if version >= 7 { joined.protocol_type.as_deref().map(string) } else { None })
         .with_protocol_name(if version >= 7 { protocol } else { Some(protocol.unwrap_or_default()) })
         .with_leader(string(&joined.leader))
         .with_skip_assignment(joined.skip_assignment && version >= 9)

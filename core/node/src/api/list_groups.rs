@@ -39,7 +39,7 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
     let types: Vec<GroupType> =
         [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter().filter(is_asked).collect();
-    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty()).map(|topic| &**topic);
+    let topic = if types.is_empty() { None } else { image.topic(CONSUMER_OFFSETS).map(|topic| &**topic) };
     let call = |partition| Call::Group(partition, GroupRequest::List { states: states.clone() });
     let rights = cx.rights();
     let sees_all = cx.allows(Operation::Describe, Resource::Cluster);

@@ -150,7 +150,9 @@ impl PendingListOffsets {
                 Ok(Lookup::Search { .. }) => Err(ErrorCode::OffsetNotAvailable),
                 Err(error) => Err(error),
             });
-            answer.into_iter().for_each(|answer| self.put(cx.version, response_index, answer));
+            if let Some(answer) = answer {
+                self.put(cx.version, response_index, answer);
+            }
         }
         self.response
     }

@@ -21,7 +21,10 @@ use crate::wire::{Frame, WireError};
 /// The partitions that must have a coordinator. The broker's own services account for each partition themselves, and
 /// go on with the others.
 fn required(cx: &Context<'_>, topic: Option<&Topic>) -> Vec<TopicPartition> {
-    let Some(topic) = topic.filter(|_| !cx.connection.origin.is_local) else { return Vec::new() };
+    if cx.connection.origin.is_local {
+        return Vec::new();
+    }
+    let Some(topic) = topic else { return Vec::new() };
     (0..topic.partition_count()).map(|number| TopicPartition::new(topic.id, number)).collect()
 }
 

@@ -88,7 +88,9 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
     cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
-    if let Some(refusal) = refusal.filter(|_| !names.is_empty()) {
+    if !names.is_empty()
+        && let Some(refusal) = refusal
+    {
         if matches!(refusal, referral::Refusal::Close) {
             return Ok(Step::Close("other brokers have newer metadata"));
         }

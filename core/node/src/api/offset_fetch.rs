@@ -82,7 +82,9 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
         let mut response = OffsetFetchResponseGroup::default().with_group_id(group_id.clone());
         match groups::partition_for(cx, Operation::Describe, &group_id) {
             Ok(partition) => {
-                if let Some(topics) = topics.as_mut().filter(|_| cx.version >= wire::OFFSET_TOPIC_IDS_FROM) {
+                if cx.version >= wire::OFFSET_TOPIC_IDS_FROM
+                    && let Some(topics) = &mut topics
+                {
                     response.topics = name_topics(&image, topics);
                 }
                 let of_topic = |topic: OffsetFetchRequestTopics| (topic.name, topic.partition_indexes);

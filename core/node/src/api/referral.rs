@@ -81,7 +81,7 @@ pub(super) fn controller(cx: &Context<'_>) -> BrokerId {
 
 /// The controller that `DescribeCluster` shows to monitors. All fit brokers name the same one.
 pub(super) fn shown_controller(cx: &Context<'_>) -> BrokerId {
-    lowest_fit(cx).filter(|_| !is_unfit(cx)).unwrap_or_else(|| controller(cx))
+    if is_unfit(cx) { controller(cx) } else { lowest_fit(cx).unwrap_or_else(|| controller(cx)) }
 }
 
 /// The first data broker that is reachable, not degraded, and has the client's listener.

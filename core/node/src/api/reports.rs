@@ -248,7 +248,7 @@ impl OperationReport {
         let running = image.membership().operations.values().map(|operation| (operation, None));
         let ended = image.membership().ended.iter().map(|one| (&one.operation, Some(one.ended)));
         let reports = running.chain(ended).map(|(operation, ended)| {
-            let progress = directory.observed().progress(operation.number).filter(|_| ended.is_none());
+            let progress = if ended.is_none() { directory.observed().progress(operation.number) } else { None };
             Self { number: operation.number, ended, moved: operation.moved, progress }
         });
         reports.collect()

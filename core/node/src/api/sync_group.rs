@@ -39,8 +39,8 @@ fn finish(version: i16, answer: Answered) -> Result<Frame, WireError> {
     let response = match answer {
         Ok(GroupResponse::Sync(synced)) => SyncGroupResponse::default()
             .with_error_code(synced.error.code())
-            .with_protocol_type(synced.protocol_type.as_deref().filter(|_| version >= 5).map(string))
-            .with_protocol_name(synced.protocol.as_deref().filter(|_| version >= 5).map(string))
+            .with_protocol_type(if version >= 5 { synced.protocol_type.as_deref().map(string) } else { None })
+            .with_protocol_name(if version >= 5 { synced.protocol.as_deref().map(string) } else { None })
             .with_assignment(synced.assignment),
         Ok(_) => SyncGroupResponse::default().with_error_code(ErrorCode::UnknownServerError.code()),
         Err(error) => SyncGroupResponse::default().with_error_code(error.code()),

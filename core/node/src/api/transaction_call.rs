@@ -26,8 +26,10 @@ pub(super) type RoutedRequest = Result<(i32, TransactionRequest), ErrorCode>;
 /// Release 0.1.0 let clients create an ordinary topic of that name. It is not used until `FindCoordinator` has given it
 /// the settings of an internal topic.
 pub(super) fn state_topic(image: &Image) -> Option<&Topic> {
-    let topic = image.topic(TRANSACTION_STATE).filter(|topic| topic.settings.compact);
-    topic.filter(|_| image.membership().supports(Feature::Transactions)).map(|topic| &**topic)
+    if !image.membership().supports(Feature::Transactions) {
+        return None;
+    }
+    image.topic(TRANSACTION_STATE).filter(|topic| topic.settings.compact).map(|topic| &**topic)
 }
 
 /// Like [`address`], for a client that needs the permission for `operation` on the transactional id.

@@ -146,8 +146,11 @@ impl PendingCommit {
         let verified = view.verification_token(flow);
         let transactional_id = Arc::clone(&self.transactional_id);
         let producer = self.producer;
-        let inherited = view.log.open_transaction(producer.id).and_then(|open| view.inherited(open));
-        let inherited = inherited.filter(|_| image.membership().supports(Feature::MarkerHistory));
+        let inherited = if image.membership().supports(Feature::MarkerHistory) {
+            view.log.open_transaction(producer.id).and_then(|open| view.inherited(open))
+        } else {
+            None
+        };
         let topic = CONSUMER_OFFSETS.into();
         let call = RoutedCall::Verify { transactional_id, producer, flow, topic, partition, inherited };
         let token = cx.call(Call::Routed(call));

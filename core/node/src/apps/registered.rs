@@ -36,7 +36,10 @@ impl RegisteredSchemas {
     /// Keeps confirmations, unless the registry has changed since `generation`.
     pub fn confirm(&self, generation: u64, uses: impl Iterator<Item = SchemaUse>) {
         let (present, kept) = &mut *self.confirmed.write();
-        for used in uses.filter(|_| *present == generation) {
+        if *present != generation {
+            return;
+        }
+        for used in uses {
             if kept.len() == KEPT_MAX {
                 kept.clear();
             }

@@ -136,7 +136,9 @@ impl ParkedSessions {
         if session.held > 0 && session.worked_at.is_some() {
             // The call about the end of the connection takes back the records of the current response, and may be late.
             session.response = session.response.saturating_add(1);
-            session.partitions.values_mut().for_each(|last| *last = SharedPartition::default());
+            for last in session.partitions.values_mut() {
+                *last = SharedPartition::default();
+            }
             self.0.lock().insert((key, user.name().to_owned()), session);
         }
     }

@@ -119,7 +119,10 @@ impl Checkpoint {
     pub(super) fn begin_deletion(&mut self, token: u64) -> Option<Offset> {
         let run = self.run.as_mut()?;
         let is_complete = run.cursor.is_none() && run.end <= self.committed && run.deletion.is_none();
-        let before = run.first_offset.filter(|_| is_complete)?;
+        if !is_complete {
+            return None;
+        }
+        let before = run.first_offset?;
         run.deletion = Some(token);
         Some(before)
     }

@@ -194,7 +194,9 @@ impl<S: Shard> Coordinator<S> {
     fn load_again(&mut self, now: Now, mut serve: LoadedShard<S>, error: ErrorCode, out: &mut Effects<S>) {
         self.begin_load(now);
         if let Phase::Loading(_, load) = &mut self.phase {
-            serve.forgotten().for_each(|topics| load.forget(topics));
+            for topics in serve.forgotten() {
+                load.forget(topics);
+            }
             load.shard.inherit(&mut serve.shard);
         }
         serve.abandon(error, out);
@@ -244,8 +246,12 @@ impl<S: Shard> Coordinator<S> {
             Phase::Loading(..) => {}
             Phase::Waiting { .. } if !is_elsewhere => {}
             Phase::Serving(..) => {
-                self.early.take_if(S::makes_room).into_iter().for_each(|(from, read)| self.admit(now, from, read, out));
-                self.early.take().into_iter().for_each(|(from, request)| self.request(now, from, request, out));
+                for (from, read) in self.early.take_if(S::makes_room) {
+                    self.admit(now, from, read, out);
+                }
+                for (from, request) in self.early.take() {
+                    self.request(now, from, request, out);
+                }
             }
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {
                 out.extend(self.early.take().into_iter().map(|(from, _)| refuse(from, ErrorCode::NotCoordinator)));

@@ -56,6 +56,6 @@ impl<R> EarlyRequests<R> {
 
     /// Returns the moment from which [`EarlyRequests::expire`] returns requests.
     pub(super) fn deadline(&self) -> Instant {
-        self.until.filter(|_| !self.requests.is_empty()).unwrap_or(Instant::NEVER)
+        if self.requests.is_empty() { Instant::NEVER } else { self.until.unwrap_or(Instant::NEVER) }
     }
 }

@@ -223,7 +223,11 @@ impl<S: Shard> Load<S> {
             self.shard.replay_epoch(header.leader_epoch);
             if !header.is_control() {
                 match RecordIter::new(&batch) {
-                    Ok(records) => records.for_each(|record| self.replay_record(header, record)),
+                    Ok(records) => {
+                        for record in records {
+                            self.replay_record(header, record);
+                        }
+                    }
                     Err(error) => {
                         tracing::error!(offset = header.base_offset, %error, "a batch of {} cannot be read", S::TOPIC);
                     }

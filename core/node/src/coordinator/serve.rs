@@ -264,7 +264,7 @@ impl<S: Shard> LoadedShard<S> {
         }
         if self.queued_bytes < MAX_BATCH_BYTES {
             let mut records = Vec::new();
-            let live_bytes = self.shard.checkpoint_bytes().filter(|_| !view.compacts());
+            let live_bytes = if view.compacts() { None } else { self.shard.checkpoint_bytes() };
             self.checkpoint.add_piece(&self.shard, live_bytes, self.yielded, &mut records);
             self.enqueue(records);
         }
@@ -273,7 +273,9 @@ impl<S: Shard> LoadedShard<S> {
         }
         let mut batch = BatchBuilder::new(now.wall, Codec::None);
         let limit = MAX_BATCH_BYTES.min(view.log.max_message_bytes());
-        while let Some(record) = self.queue.front().filter(|_| !self.is_transactional_due()) {
+        while !self.is_transactional_due()
+            && let Some(record) = self.queue.front()
+        {
             while self.atomic.pop_front_if(|range| range.end <= self.appended).is_some() {}
             // A change begins in this batch only if all its records fit.
             let (records, limit) = match self.atomic.front() {

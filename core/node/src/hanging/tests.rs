@@ -91,7 +91,9 @@ impl Fixture {
     /// Answers all questions: the first one with `first`, the others with "not found".
     fn answer(&mut self, first: RoutedAnswer) {
         let answers = std::iter::once(first).chain(std::iter::repeat(NOT_FOUND)).take(std::mem::take(&mut self.asked));
-        answers.for_each(|answer| self.step(HangingEvent::Answer(answer)));
+        for answer in answers {
+            self.step(HangingEvent::Answer(answer));
+        }
     }
 
     fn is_open(&self) -> bool {

@@ -67,7 +67,9 @@ impl HostedConnection {
                     if !reader.wait(id.0, &awaited, move || complete(done())) {
                         host.send(done());
                     }
-                    reader.calls(now.instant).into_iter().for_each(|call| host.call_store(call));
+                    for call in reader.calls(now.instant) {
+                        host.call_store(call);
+                    }
                 }
                 ConnectionEffect::Check { token, job } => {
                     host.compute(Pool::Checks, id, move || ConnectionEvent::Checked { token, checked: job.run() });

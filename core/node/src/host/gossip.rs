@@ -115,7 +115,9 @@ impl HostedGossip {
         let measured = (running.next_measure <= now).then(|| running.measure(now, host));
         let mut effects = Vec::new();
         let mut has_changed = false;
-        measured.into_iter().chain(events).for_each(|event| running.core.step(now, event, &mut effects));
+        for event in measured.into_iter().chain(events) {
+            running.core.step(now, event, &mut effects);
+        }
         for effect in effects {
             match effect {
                 GossipEffect::Send { to, payload } => host.send_datagram(to, payload),

@@ -32,7 +32,7 @@ pub fn executor(directory: &Directory) -> Option<BrokerId> {
     let image = directory.image();
     let reachable = image.data_brokers().filter(|broker| directory.is_reachable(broker.id));
     // Brokers of 0.1.3 know no verdicts, and would not take the work over.
-    let wrong_clock = directory.vitals().wrong_clock().filter(|_| image.membership().supports(Feature::Undo));
+    let wrong_clock = if image.membership().supports(Feature::Undo) { directory.vitals().wrong_clock() } else { None };
     let stuck = directory.vitals().stuck();
     let first = reachable.min_by_key(|broker| (stuck == Some(broker.id), wrong_clock == Some(broker.id)));
     first.map(|broker| broker.id)
@@ -73,7 +73,9 @@ impl HostedKeeper {
             core.done(context, duty, outcome, &mut effects);
         }
         self.deadline = is_needed.then(|| core.advance(context, &mut effects));
-        effects.into_iter().for_each(|effect| carry_out(now, effect, host));
+        for effect in effects {
+            carry_out(now, effect, host);
+        }
     }
 }
 

@@ -24,10 +24,12 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
-    events.extend(hint(node, partition).filter(|_| retire));
-    // A forced metadata log may lack the change that brought the replica here. Its leader must then move it back.
-    if retire && node.directory.image().generation() > 0 {
-        events.extend(retarget(node, partition));
+    if retire {
+        events.extend(leader_hint(node, partition));
+        // A forced metadata log may lack the change that brought the replica here. Its leader must then move it back.
+        if node.directory.image().generation() > 0 {
+            events.extend(retarget(node, partition));
+        }
     }
     events
 }
@@ -40,11 +42,11 @@ pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool)
 pub(super) fn introduce(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let image = node.directory.image();
     let assignment = image.topic_by_id(partition.topic)?.assignment(partition.partition)?;
-    assignment.adding().contains(&node.settings.broker_id).then(|| hint(node, partition)).flatten()
+    assignment.adding().contains(&node.settings.broker_id).then(|| leader_hint(node, partition)).flatten()
 }
 
 /// Builds the event that names the partition's leader, if that is known and on another broker.
-fn hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
+fn leader_hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let leader = node.directory.leader(&partition).filter(|leader| leader.broker != node.settings.broker_id)?;
     let key = ReplicaKey { broker: leader.broker, directory: node.directory.image().broker(leader.broker)?.directory };
     Some(ReplicaEvent::Hint { leader: key, epoch: leader.epoch })

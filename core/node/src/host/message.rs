@@ -163,7 +163,9 @@ impl Message {
 
 /// Sends the answer to a call.
 pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
-    answer_message(to, answer).into_iter().for_each(|message| host.send(message));
+    if let Some(message) = answer_message(to, answer) {
+        host.send(message);
+    }
 }
 
 /// Returns the message with the answer to a call.

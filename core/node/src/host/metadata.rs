@@ -140,7 +140,11 @@ impl HostedMetadata {
             }
             MetadataInput::Keeper(duty, outcome) => self.keeper.step(now, Some((duty, outcome)), host),
             MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
-            MetadataInput::Opened(logs) => logs.into_iter().for_each(|log| self.opened(now, log, host)),
+            MetadataInput::Opened(logs) => {
+                for log in logs {
+                    self.opened(now, log, host);
+                }
+            }
             MetadataInput::App(input) => self.apps.step(now, input, host),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
             MetadataInput::ExamineTransaction(at, id) => self.hanging.step(now, HangingEvent::Examine(at, id), host),
@@ -277,7 +281,9 @@ impl HostedMetadata {
         host: &mut impl Host,
     ) {
         if !self.opening.contains(&partition) {
-            events.into_iter().for_each(|event| host.send(Message::Replica(partition, event)));
+            for event in events {
+                host.send(Message::Replica(partition, event));
+            }
         }
     }
 

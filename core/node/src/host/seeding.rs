@@ -86,7 +86,10 @@ impl Seeding {
 
     pub(super) fn deadline(&self) -> Instant {
         let has_capacity = self.logs.len() - self.waiting.len() < MAX_ACTIVE;
-        self.waiting.keys().next().filter(|_| has_capacity).map_or(Instant::NEVER, |(at, _)| *at)
+        match self.waiting.keys().next() {
+            Some((at, _)) if has_capacity => *at,
+            _ => Instant::NEVER,
+        }
     }
 
     /// Starts the seeds that are due.
@@ -139,7 +142,9 @@ impl Seeding {
             Ended::Write(records) => {
                 let mut log = self.logs.remove(&partition)?.0;
                 let mut state = wal::HardState::default();
-                records.iter().for_each(|record| state.apply(record));
+                for record in records.iter() {
+                    state.apply(record);
+                }
                 log.remembered = StoredHardState::of(&state, true);
                 return Some(log);
             }

@@ -172,7 +172,9 @@ impl HostedSessions {
             }
             SessionsEffect::WalHeartbeat(wal_heartbeats) => host.write_wal(WalWrite::wal_heartbeats(&wal_heartbeats)),
             SessionsEffect::Notify { partitions, notice } => {
-                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, notice.into())));
+                for partition in partitions {
+                    host.send(Message::Replica(partition, notice.into()));
+                }
             }
             SessionsEffect::Deliver { from, messages } => {
                 for message in messages {

@@ -122,7 +122,9 @@ impl Supervisor {
                 self.send_to_all(|| ReplicaEvent::Leave, host);
             }
             Stage::StopCoordinators => {
-                self.coordinators.keys().for_each(|id| host.send(Message::Coordinator(*id, CoordinatorEvent::Stop)));
+                for id in self.coordinators.keys() {
+                    host.send(Message::Coordinator(*id, CoordinatorEvent::Stop));
+                }
             }
             Stage::StopReplicas => self.send_to_all(|| ReplicaEvent::Stop, host),
         }
@@ -163,7 +165,9 @@ impl Supervisor {
     }
 
     fn send_to_all(&self, event: impl Fn() -> ReplicaEvent, host: &mut impl Host) {
-        self.running.iter().for_each(|partition| host.send(Message::Replica(*partition, event())));
+        for partition in &self.running {
+            host.send(Message::Replica(*partition, event()));
+        }
     }
 
     fn start(&mut self, hosted: HostedPartition, host: &mut impl Host) {

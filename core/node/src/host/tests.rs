@@ -80,7 +80,9 @@ fn a_replica_recovers_if_a_forced_log_brings_back_a_topic_that_its_broker_has_de
     let head = String::from_utf8(records[0].clone()).unwrap();
     records[0] = head.replace(&format!("\"epoch\":{}", before.epoch()), "\"epoch\":1000000000").into_bytes();
     let mut forced = Replay::new(LocalState::default());
-    records.iter().for_each(|record| forced.feed(record).unwrap());
+    for record in records.iter() {
+        forced.feed(record).unwrap();
+    }
     apply(&mut before, &Entry::new(vec![Change::DeleteTopic { id: deleted }])).unwrap();
     let forced = forced.finish().unwrap();
     let empty = Image::new(LocalState::default());

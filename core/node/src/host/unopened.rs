@@ -68,8 +68,10 @@ impl UnopenedLogs {
 
     /// The time at which [`UnopenedLogs::next`] has a log.
     pub(super) fn deadline(&self) -> Instant {
-        let first = self.waiting.first_key_value().filter(|_| self.trying.len() < MAX_ATTEMPTS);
-        first.map_or(Instant::NEVER, |((due, _), _)| *due)
+        if self.trying.len() >= MAX_ATTEMPTS {
+            return Instant::NEVER;
+        }
+        self.waiting.first_key_value().map_or(Instant::NEVER, |((due, _), _)| *due)
     }
 }
 
@@ -99,7 +101,9 @@ mod tests {
         let mut logs = UnopenedLogs::default();
         let passing = Failure::new(Activity::Opening, lacking.clone());
         let at = |ms| Instant::ZERO.after(Duration::from_millis(ms));
-        (0..6).for_each(|number| logs.fail(at(0), log(number), &passing));
+        for number in 0..6 {
+            logs.fail(at(0), log(number), &passing);
+        }
         assert!(logs.next(at(99)).is_none());
         assert_eq!(std::iter::from_fn(|| logs.next(at(100))).count(), MAX_ATTEMPTS);
         assert!(logs.remove(log(4).partition) && logs.remove(log(5).partition) && !logs.remove(log(6).partition));

@@ -78,7 +78,7 @@ pub fn judge_identity(
     let wal = read_wal();
     let is_version = matches!(error, DataDirError::UnknownVersion { .. });
     let logged = wal.as_ref().and_then(|wal| Some(wal.starts.last()?.directory));
-    let only = image.filter(|_| !has_others).and_then(|image| Some(image.brokers().values().next()?.directory));
+    let only = if has_others { None } else { image.and_then(|image| Some(image.brokers().values().next()?.directory)) };
     let confirmed = [logged, noted].into_iter().flatten().find(|id| registration(image, *id).is_some());
     // Other brokers know this one by its ids, so only a single broker may get new ones.
     let is_alone = !has_others && listed.is_none() && wal.is_none_or(|wal| wal.seen.is_empty());
@@ -89,7 +89,7 @@ pub fn judge_identity(
     let cluster_id = cluster_id.or_else(|| is_alone.then_some(new.cluster_id));
     let derived = directory_id.zip(cluster_id).map(|(directory_id, cluster_id)| {
         // Only a cluster that is being founded needs to know its founder.
-        let joined = registration(image, directory_id).filter(|_| has_others && listed.is_none());
+        let joined = if has_others && listed.is_none() { registration(image, directory_id) } else { None };
         let founder = DirectoryId::from_u128(0);
         let joined = joined.map(|own| Joined { broker_id: own.id, founder, founders: Vec::new() });
         Identity { format_version: 0, directory_id, cluster_id, joined }
@@ -115,7 +115,9 @@ fn corrected(
     }
     if let Some((image, own)) = image.zip(registration(image, identity.directory_id)) {
         image.cluster_id().clone_into(&mut identity.cluster_id);
-        identity.joined.iter_mut().for_each(|joined| joined.broker_id = own.id);
+        if let Some(joined) = &mut identity.joined {
+            joined.broker_id = own.id;
+        }
     }
     identity
 }

@@ -147,7 +147,9 @@ fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) 
         let (_, records, _) = dir.open_metadata(options()).unwrap();
         assert_eq!(restoration_of(wal.starts().current.incarnation) == 0, is_lossless, "{case}");
         let mut replay = Replay::new(LocalState::default());
-        records.iter().for_each(|record| replay.feed(record).unwrap());
+        for record in records.iter() {
+            replay.feed(record).unwrap();
+        }
         let remembered = wal.partitions().map(|(partition, state)| (partition, state.into())).collect();
         let orphans = Orphans::find(&replay.finish().unwrap(), &remembered, &[LOG].into(), ME);
         assert!(orphans.deleted().is_empty() && orphans.records().is_empty(), "{case}");
@@ -163,7 +165,9 @@ fn every_damage_is_noticed_and_costs_no_record() {
     use Damage::{Bit, FirstBlock, LastBlock, MiddleBlock, Removal, Truncation};
     for how in [Bit, FirstBlock, MiddleBlock, LastBlock, Truncation, Removal] {
         for (brokers, is_noted) in [(1, true), (1, false), (3, true), (3, false)] {
-            ["qstate", "metadata"].into_iter().for_each(|name| salvage_keeps_the_log(brokers, name, how, is_noted));
+            for name in ["qstate", "metadata"] {
+                salvage_keeps_the_log(brokers, name, how, is_noted);
+            }
         }
     }
 }
@@ -179,7 +183,9 @@ fn a_broken_rule_of_damaged_journals_is_noticed() {
 fn a_power_loss_during_a_salvage_never_leaves_a_journal_that_passes_for_intact() {
     for changes in 0..80 {
         let disk = stopped(3);
-        ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+        for name in ["qstate", "metadata"] {
+            damage(&disk, name, Damage::LastBlock);
+        }
         disk.write_back_all();
         let dir = open(&disk);
         disk.set_power_off_after(Some(changes));
@@ -249,11 +255,15 @@ fn the_salvage_of_the_only_broker_takes_its_numbers_from_the_other_files() {
     let size = origin.len() as u64;
     disk.create(Path::new("origin.json"), size, size).unwrap().write_at(0, &[origin.as_bytes()]).unwrap();
     note_registration(&disk, 9_000, 12_000).unwrap();
-    ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::MiddleBlock));
+    for name in ["qstate", "metadata"] {
+        damage(&disk, name, Damage::MiddleBlock);
+    }
     judged(&dir).salvage(&dir, &options(), 0).unwrap();
     // A repair may be interrupted here.
     let mut replay = Replay::new(LocalState::default());
-    dir.open_metadata(options()).unwrap().1.iter().for_each(|record| replay.feed(record).unwrap());
+    for record in dir.open_metadata(options()).unwrap().1.iter() {
+        replay.feed(record).unwrap();
+    }
     let image = replay.finish().unwrap();
     assert_eq!(image.topic("t1").unwrap().tiering.folder.as_ref().map(|folder| folder.id), Some(500));
     assert_eq!(image.start_of(ME.broker), Some(12_000));
@@ -271,7 +281,9 @@ fn a_log_whose_topic_is_forgotten_may_lack_tombstones_up_to_its_last_gap() {
         let file = disk.create(&partition_dir(LOG).join(format!("{base:020}.log")), BLOCK, BLOCK).unwrap();
         file.write_at(0, &[&batch]).unwrap();
     }
-    ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+    for name in ["qstate", "metadata"] {
+        damage(&disk, name, Damage::LastBlock);
+    }
     let dir = open(&disk);
     judged(&dir).salvage(&dir, &options(), 0).unwrap();
     assert_eq!(dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().compacted.purged, 3);
@@ -299,7 +311,9 @@ fn a_rebuilt_replica_deletes_what_it_has_noted_and_nothing_else() {
             disk.remove_file(&path(0)).unwrap();
             disk.create(&path(2), BLOCK, BLOCK).unwrap();
         }
-        ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+        for name in ["qstate", "metadata"] {
+            damage(&disk, name, Damage::LastBlock);
+        }
         judged(&dir).salvage(&dir, &options(), 0).unwrap();
         let state = dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().clone();
         assert_eq!((state.log_start.unwrap_or(0), state.tier.local_start, state.flushed), (deleted, 0, Some(2)));

@@ -29,7 +29,8 @@ fn measure_at(admin: &Admin, second: u64, total: u64, free: u64) -> DiskOutlook 
 fn admitted(admin: &Admin, topic: &str) -> usize {
     let image = admin.image();
     let batch = Bytes::from(vec![0; 2 << 20]);
-    (0..100).filter(|_| admin.world.shared.logs.admit(&image, image.topic(topic).unwrap(), &batch).is_ok()).count()
+    let write = || admin.world.shared.logs.admit(&image, image.topic(topic).unwrap(), &batch);
+    std::iter::repeat_with(write).take(100).filter(Result::is_ok).count()
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Candidate {
     pub(super) fn find(security: &Security, user: &str, mechanism: ScramMechanism) -> Self {
         // The decoy is made for known users too, so that both take the same time.
         let decoy = decoy(security, user, mechanism);
-        let real = security.credential(user, mechanism).filter(|_| may_log_in(user));
+        let real = if may_log_in(user) { security.credential(user, mechanism) } else { None };
         Self { mechanism, is_real: real.is_some(), credential: real.cloned().unwrap_or(decoy) }
     }
 
@@ -109,7 +109,9 @@ fn decoy(security: &Security, user: &str, mechanism: ScramMechanism) -> Credenti
     let blocks = (0..=u8::MAX).flat_map(|block| scram::hmac(ScramMechanism::Sha512, &seed, &[block]));
     let mut salt: Vec<u8> = blocks.take(model.map_or(SALT_LEN, |model| model.salt.len())).collect();
     if model.is_some_and(|model| model.salt.iter().all(|byte| JAVA_ALPHABET.contains(byte))) {
-        salt.iter_mut().for_each(|byte| *byte = JAVA_ALPHABET[usize::from(*byte) % JAVA_ALPHABET.len()]);
+        for byte in salt.iter_mut() {
+            *byte = JAVA_ALPHABET[usize::from(*byte) % JAVA_ALPHABET.len()];
+        }
     }
     let key = || vec![0; mechanism.key_len()].into();
     let iterations = model.map_or(ScramMechanism::MIN_ITERATIONS, |model| model.iterations);

@@ -297,7 +297,9 @@ impl MetadataCore {
     /// given this broker a new replica or witness of `partition`, starts it now.
     fn retired(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         self.retiring.done(partition);
-        if let Some(part) = replicas::part(&self.image, partition, self.broker).filter(|_| self.serving) {
+        if self.serving
+            && let Some(part) = replicas::part(&self.image, partition, self.broker)
+        {
             let mut created = Vec::new();
             replicas::create_one(&self.image, partition, part, &mut created);
             self.follow(created, out);

@@ -178,8 +178,10 @@ impl Quotas {
         let image = self.directory.image();
         let mut version = Some(version_of(&image));
         let mut limit = |kind| {
-            let found = image.security().quota(kind, principal.name(), client_id);
-            let (bound, entity) = found.filter(|_| !principal.is_broker())?;
+            if principal.is_broker() {
+                return None;
+            }
+            let (bound, entity) = image.security().quota(kind, principal.name(), client_id)?;
             let key = key_of(kind, entity, principal, client_id);
             let meter = self.own_meter(key, entity, principal).unwrap_or_else(|| {
                 version = None;
@@ -282,7 +284,9 @@ impl Quotas {
     }
 
     pub(super) fn count_wait(&self, kind: QuotaKey, wait: Duration) {
-        self.waits.iter().filter(|(of, _)| *of == kind).for_each(|(_, waits)| waits.add(wait));
+        for (_, waits) in self.waits.iter().filter(|(of, _)| *of == kind) {
+            waits.add(wait);
+        }
     }
 
     /// Returns the waits of each kind of quota.

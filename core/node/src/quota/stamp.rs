@@ -61,10 +61,9 @@ pub(super) fn stamp(key: ApiKey, version: i16, response: &mut Frame, millis: i32
     if at >= head.len() && at + bytes.len() <= response.len() {
         let mut stamped = Frame::new().with_error_code(response.error_code());
         let end = at + bytes.len();
-        slices(response, 0, at)
-            .chain([bytes])
-            .chain(slices(response, end, response.len()))
-            .for_each(|chunk| stamped.push(chunk));
+        for chunk in slices(response, 0, at).chain([bytes]).chain(slices(response, end, response.len())) {
+            stamped.push(chunk);
+        }
         *response = stamped;
     }
 }

@@ -93,9 +93,9 @@ impl Broker {
 
     fn answer_markers(&mut self, answer: RoutedAnswer) -> Vec<(String, Marker)> {
         let markers = std::mem::take(&mut self.markers);
-        markers.iter().for_each(|(token, ..)| {
-            self.step(CoordinatorEvent::Answer { token: *token, answer: Answer::Routed(answer.clone()) })
-        });
+        for (token, ..) in &markers {
+            self.step(CoordinatorEvent::Answer { token: *token, answer: Answer::Routed(answer.clone()) });
+        }
         self.settle();
         markers.into_iter().map(|(_, topic, marker)| (topic, marker)).collect()
     }

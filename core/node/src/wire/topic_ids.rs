@@ -32,7 +32,9 @@ pub(crate) fn decode_offset_commit(body: &Bytes) -> Result<OffsetCommitRequest, 
             })
         })
     })?;
-    request.topics.iter_mut().zip(ids).for_each(|(topic, id)| topic.topic_id = id);
+    for (topic, id) in request.topics.iter_mut().zip(ids) {
+        topic.topic_id = id;
+    }
     Ok(request)
 }
 
@@ -51,7 +53,9 @@ pub(crate) fn decode_offset_fetch(body: &Bytes) -> Result<OffsetFetchRequest, Wi
         })
     })?;
     let topics = request.groups.iter_mut().flat_map(|group| group.topics.iter_mut().flatten());
-    topics.zip(ids).for_each(|(topic, id)| topic.topic_id = id);
+    for (topic, id) in topics.zip(ids) {
+        topic.topic_id = id;
+    }
     Ok(request)
 }
 

@@ -51,9 +51,11 @@ impl Image {
     /// The answer to a producer, if `topic` has returned to the link's source (rule E15).
     #[must_use]
     pub fn return_refusal(&self, topic: &Topic) -> Option<ItemError> {
-        let is_done = topic.adopted.as_ref()?.return_stage == Some(ReturnStage::Done);
+        if topic.adopted.as_ref()?.return_stage != Some(ReturnStage::Done) {
+            return None;
+        }
         let name = &topic.name;
-        let link = &self.link_of(topic).filter(|_| is_done)?.name;
+        let link = &self.link_of(topic)?.name;
         let text = format!(
             "Topic '{name}' has returned to the source of the link '{link}'. Write there. `millrace adopt recopy \
              TOPIC` begins another move."

@@ -64,7 +64,9 @@ fn messages_have_the_bytes_of_the_golden_file() {
     let mut text = String::new();
     for (name, message) in every_kind() {
         write!(text, "{name} ").unwrap();
-        message.encode().iter().for_each(|byte| write!(text, "{byte:02x}").unwrap());
+        for byte in message.encode().iter() {
+            write!(text, "{byte:02x}").unwrap();
+        }
         text.push('\n');
     }
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/codec/golden.txt");

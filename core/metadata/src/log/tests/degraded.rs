@@ -29,7 +29,9 @@ fn an_acceptor_with_a_hung_disk_holds_up_no_command_of_another_broker() {
 fn restarts_decide_neither_the_replication_factor_nor_the_acceptors() {
     let racked = |id: i32| Broker { rack: Some(format!("r{}", (id - 1) / 2)), ..broker(id) };
     let mut fleet = Fleet::default();
-    [1, 1, 2, 3, 4, 5].into_iter().for_each(|id| fleet.start(racked(id), file(5)));
+    for id in [1, 1, 2, 3, 4, 5] {
+        fleet.start(racked(id), file(5));
+    }
     fleet.pass(3);
     fleet.stop(5);
     fleet.pass(10);

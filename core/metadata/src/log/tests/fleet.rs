@@ -50,7 +50,9 @@ impl Fleet {
     pub(super) fn grown(count: i32) -> Self {
         let mut fleet = Self::default();
         fleet.start(broker(1), Members::alone(BrokerId(1)));
-        (2..=count).for_each(|id| fleet.start(broker(id), Members::joined()));
+        for id in 2..=count {
+            fleet.start(broker(id), Members::joined());
+        }
         fleet.pass(6);
         fleet
     }
@@ -65,7 +67,9 @@ impl Fleet {
             release_level: broker.feature_level,
             ..LocalState::default()
         });
-        self.journals.entry(id).or_default().iter().for_each(|record| replay.feed(record).unwrap());
+        for record in self.journals.entry(id).or_default().iter() {
+            replay.feed(record).unwrap();
+        }
         let options =
             LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };
         let mut log = Log::new(options, replay.restore().unwrap());

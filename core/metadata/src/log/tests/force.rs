@@ -42,7 +42,9 @@ fn start(fleet: &mut Fleet, ids: &[i32]) {
 
 /// Stops brokers, and waits until they count as lost.
 fn lose(fleet: &mut Fleet, ids: &[i32]) {
-    ids.iter().for_each(|id| fleet.stop(*id));
+    for id in ids.iter() {
+        fleet.stop(*id);
+    }
     fleet.pass(11);
 }
 
@@ -64,7 +66,9 @@ fn agreed_topics(fleet: &mut Fleet) -> Vec<String> {
 fn a_survivor_continues_alone_and_the_acceptors_grow_again() {
     let mut fleet = Fleet::grown(3);
     fleet.ask(1, create("kept"));
-    [1, 2].into_iter().for_each(|id| fleet.stop(id));
+    for id in [1, 2] {
+        fleet.stop(id);
+    }
     assert!(matches!(force(&mut fleet, 3, &[3], None), Err(ForceRefusal::Recent(_))));
     fleet.pass(11);
     assert_eq!(force(&mut fleet, 3, &[2, 3], None), Err(ForceRefusal::Unknown(BrokerId(2))));
@@ -144,7 +148,9 @@ fn numbers_grow() -> bool {
     start(&mut fleet, &[2, 2, 4, 4]);
     let range = reserve(&mut fleet, 2);
     let lost = fleet.image(2).clone();
-    (2..=4).for_each(|id| fleet.stop(id));
+    for id in 2..=4 {
+        fleet.stop(id);
+    }
     start(&mut fleet, &[1]);
     fleet.pass(11);
     assert_eq!(force(&mut fleet, 1, &[1], None), Ok(1));
@@ -184,7 +190,9 @@ fn split() -> Fleet {
     let snapshot = fleet.journals[&2].clone();
     fleet.stop(3);
     fleet.ask(1, create("one"));
-    [1, 2].into_iter().for_each(|id| fleet.stop(id));
+    for id in [1, 2] {
+        fleet.stop(id);
+    }
     fleet.journals.insert(2, snapshot);
     start(&mut fleet, &[2, 3]);
     fleet.ask(3, create("other"));
@@ -248,7 +256,9 @@ fn a_restored_broker_that_has_stopped_alone_follows_the_named_history() {
     fleet.may_halt = true;
     let snapshot = fleet.journals[&1].clone();
     fleet.ask(1, create("late"));
-    [1, 2].into_iter().for_each(|id| fleet.stop(id));
+    for id in [1, 2] {
+        fleet.stop(id);
+    }
     fleet.journals.insert(1, snapshot);
     start(&mut fleet, &[1]);
     fleet.stop(1);
@@ -263,8 +273,12 @@ fn a_restored_broker_that_has_stopped_alone_follows_the_named_history() {
 fn restored_brokers_give_up_a_lost_one_without_a_restart() {
     let mut fleet = Fleet::grown(3);
     fleet.ask(1, create("kept"));
-    (1..=3).for_each(|id| fleet.stop(id));
-    [1, 2].into_iter().for_each(|id| fleet.declare_restored(id));
+    for id in 1..=3 {
+        fleet.stop(id);
+    }
+    for id in [1, 2] {
+        fleet.declare_restored(id);
+    }
     start(&mut fleet, &[1, 2]);
     fleet.pass(11);
     assert!(fleet.logs.values().all(|log| log.is_restored()));
@@ -290,7 +304,9 @@ fn a_log_is_forced_before_an_upgrade_is_finalized_and_keeps_the_way_back() {
     for feature_level in [0, 3] {
         let earlier = |id| Broker { feature_level, ..broker(id) };
         let mut fleet = Fleet::default();
-        (1..=3).for_each(|id| fleet.start(earlier(id), file(3)));
+        for id in 1..=3 {
+            fleet.start(earlier(id), file(3));
+        }
         fleet.pass(10);
         fleet.ask(1, create("kept"));
         fleet.start(broker(1), file(3));
@@ -299,7 +315,9 @@ fn a_log_is_forced_before_an_upgrade_is_finalized_and_keeps_the_way_back() {
         assert_eq!(fleet.image(1).membership().feature_level, feature_level);
         let journal = String::from_utf8(fleet.journals[&1].concat()).unwrap();
         assert_eq!(journal.contains("Membership"), feature_level > 0, "the first release can read it");
-        (1..=3).for_each(|id| fleet.start(earlier(id), file(3)));
+        for id in 1..=3 {
+            fleet.start(earlier(id), file(3));
+        }
         assert_eq!(agreed_topics(&mut fleet), ["kept"]);
     }
 }

@@ -52,9 +52,13 @@ fn forget(id: i32) -> Command {
 /// `upgraded` have since restarted with the current release.
 fn upgrading(upgraded: &[i32]) -> Fleet {
     let mut fleet = Fleet::default();
-    (1..=3).for_each(|id| fleet.start(old(id), file(3)));
+    for id in 1..=3 {
+        fleet.start(old(id), file(3));
+    }
     fleet.pass(2);
-    upgraded.iter().for_each(|id| fleet.start(broker(*id), file(3)));
+    for id in upgraded.iter() {
+        fleet.start(broker(*id), file(3));
+    }
     fleet.pass(2);
     fleet
 }
@@ -111,7 +115,9 @@ fn the_acceptors_change_only_to_a_set_that_can_decide() {
             fleet.start(Broker { rack: Some(rack.to_owned()), ..broker(id) }, members);
         }
         fleet.pass(6);
-        [2, 3, 7].into_iter().for_each(|id| fleet.stop(id));
+        for id in [2, 3, 7] {
+            fleet.stop(id);
+        }
         let ticket = fleet.submit(1, forget(7));
         fleet.pass(10);
         assert_eq!(fleet.answer(ticket), Some(DONE));
@@ -137,7 +143,9 @@ fn three_brokers_survive_the_loss_of_any_one_as_soon_as_they_serve() {
         !fleet.image(2).membership().is_open()
     });
     for (mut fleet, lost) in (1..=3).flat_map(|lost| [(founded(3), lost), (Fleet::grown(1), lost)]) {
-        (2..=3).for_each(|id| fleet.start(broker(id), Members::joined()));
+        for id in 2..=3 {
+            fleet.start(broker(id), Members::joined());
+        }
         fleet.stop(lost);
         let ticket = fleet.submit(lost % 3 + 1, create("t"));
         fleet.pass(1);
@@ -183,12 +191,16 @@ fn the_internal_topics_get_their_replicas_when_three_brokers_are_reachable() {
 fn a_new_cluster_opens_when_most_founders_have_joined() {
     notices(Mutation::OpenWithoutMajority, || {
         let mut fleet = founded(5);
-        [2, 8, 9].into_iter().for_each(|id| fleet.start(broker(id), Members::joined()));
+        for id in [2, 8, 9] {
+            fleet.start(broker(id), Members::joined());
+        }
         fleet.pass(2);
         code(&fleet.ask(1, create("t"))) == Some(ErrorCode::BrokerNotAvailable)
     });
     let mut fleet = founded(5);
-    (2..=3).for_each(|id| fleet.start(broker(id), Members::joined()));
+    for id in 2..=3 {
+        fleet.start(broker(id), Members::joined());
+    }
     assert!(fleet.image(3).membership().is_open());
     assert_eq!(fleet.acceptors(3), [1, 2, 3]);
 }
@@ -260,7 +272,9 @@ fn a_snapshot_restores_membership_and_the_starts_of_removed_brokers() {
     fleet.ask(1, forget(2));
     fleet.ask(1, admit(7, None));
     let mut replay = Replay::new(crate::LocalState::default());
-    snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
+    for record in snapshot_records(fleet.image(1)).unwrap().iter() {
+        replay.feed(record).unwrap();
+    }
     let restored = replay.finish().unwrap();
     assert_eq!(restored.membership(), fleet.image(1).membership());
     assert_eq!((restored.start_of(BrokerId(2)), restored.acceptors()), (Some(1), fleet.image(1).acceptors()));
@@ -307,7 +321,9 @@ fn an_operator_finalizes_an_upgrade_without_a_lost_broker_but_not_without_a_runn
 #[test]
 fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
     let mut fleet = upgrading(&[1, 2]);
-    fleet.logs.values_mut().for_each(|log| log.settings.finalize_after = Some(std::time::Duration::from_secs(30)));
+    for log in fleet.logs.values_mut() {
+        log.settings.finalize_after = Some(std::time::Duration::from_secs(30));
+    }
     fleet.pass(60);
     fleet.start(broker(3), file(3));
     fleet.pass(28);
@@ -316,7 +332,9 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
     assert_eq!(fleet.image(3).membership().feature_level, FEATURE_LEVEL);
 
     let mut new = Fleet::default();
-    (1..=3).for_each(|id| new.start(broker(id), file(5)));
+    for id in 1..=3 {
+        new.start(broker(id), file(5));
+    }
     new.pass(10);
     assert_eq!(new.image(3).membership().feature_level, FEATURE_LEVEL);
     assert_eq!(new.acceptors(3), [1, 2, 3]);
@@ -326,11 +344,17 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
 fn a_cluster_of_an_earlier_level_keeps_that_level_until_the_delay_has_passed() {
     for feature_level in 1..FEATURE_LEVEL {
         let mut fleet = Fleet::default();
-        (1..=3).for_each(|id| fleet.start(Broker { feature_level, ..broker(id) }, file(3)));
+        for id in 1..=3 {
+            fleet.start(Broker { feature_level, ..broker(id) }, file(3));
+        }
         fleet.pass(10);
-        (1..=3).for_each(|id| fleet.start(broker(id), file(3)));
+        for id in 1..=3 {
+            fleet.start(broker(id), file(3));
+        }
         let delay = Some(std::time::Duration::from_secs(30));
-        fleet.logs.values_mut().for_each(|log| log.settings.finalize_after = delay);
+        for log in fleet.logs.values_mut() {
+            log.settings.finalize_after = delay;
+        }
         fleet.pass(28);
         assert_eq!(fleet.image(3).membership().feature_level, feature_level);
         fleet.pass(4);
@@ -343,14 +367,20 @@ fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     let mut fleet = Fleet::default();
     fleet.start(broker(3), file(3));
     fleet.logs.get_mut(&3).unwrap().register_at = millrace_types::Instant::NEVER;
-    (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
+    for id in 1..=2 {
+        fleet.start(broker(id), file(3));
+    }
     fleet.pass(10);
     fleet.stop(3);
-    (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
+    for id in 1..=2 {
+        fleet.start(broker(id), file(3));
+    }
     fleet.pass(10);
     assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().feature_level), (2, 0));
     let mut replay = Replay::new(crate::LocalState::default());
-    snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
+    for record in snapshot_records(fleet.image(1)).unwrap().iter() {
+        replay.feed(record).unwrap();
+    }
     assert_eq!(replay.restore().unwrap().image.founding_level, broker(1).feature_level);
     fleet.start(broker(3), file(3));
     fleet.pass(10);
@@ -362,9 +392,13 @@ fn a_cluster_is_still_new_after_its_founders_have_restarted() {
 fn a_restart_before_the_founding_keeps_its_effect_in_old_journals_until_the_finalization() {
     for (feature_level, factor) in [(2, 1), (3, 3)] {
         let mut fleet = Fleet::default();
-        [1, 1, 2, 3].into_iter().for_each(|id| fleet.start(Broker { feature_level, ..broker(id) }, file(3)));
+        for id in [1, 1, 2, 3] {
+            fleet.start(Broker { feature_level, ..broker(id) }, file(3));
+        }
         fleet.pass(10);
-        (1..=3).for_each(|id| fleet.start(broker(id), file(3)));
+        for id in 1..=3 {
+            fleet.start(broker(id), file(3));
+        }
         fleet.pass(2);
         assert_eq!(fleet.image(1).replication_factor(DEFAULT_REPLICATION_FACTOR), 1);
         assert_eq!(fleet.ask(1, Command::Membership(MembershipCommand::Finalize)), DONE);
@@ -375,7 +409,9 @@ fn a_restart_before_the_founding_keeps_its_effect_in_old_journals_until_the_fina
 #[test]
 fn a_cluster_keeps_its_way_back_once_an_earlier_release_has_registered() {
     let mut fleet = Fleet::default();
-    [old(3), broker(1), broker(2)].into_iter().for_each(|one| fleet.start(one, file(3)));
+    for one in [old(3), broker(1), broker(2)] {
+        fleet.start(one, file(3));
+    }
     fleet.pass(10);
     fleet.start(broker(3), file(3));
     fleet.pass(10);

@@ -20,9 +20,13 @@ fn after_outage(count: i32, away: &[i32], restored: &[i32]) -> Fleet {
     let mut fleet = Fleet::grown(count);
     fleet.may_halt = true;
     let snapshots = fleet.journals.clone();
-    away.iter().for_each(|id| fleet.stop(*id));
+    for id in away.iter() {
+        fleet.stop(*id);
+    }
     fleet.ask(1, create("late"));
-    (1..=count).for_each(|id| fleet.stop(id));
+    for id in 1..=count {
+        fleet.stop(id);
+    }
     fleet.journals.extend(restored.iter().map(|id| (*id, snapshots[id].clone())));
     fleet
 }
@@ -34,7 +38,9 @@ fn is_whole(fleet: &Fleet) -> bool {
 /// Whether no entry is lost when the brokers start in this `order`.
 fn survives(away: &[i32], restored: &[i32], order: &[i32]) -> bool {
     let mut fleet = after_outage(i32::try_from(order.len()).unwrap(), away, restored);
-    restored.iter().for_each(|id| fleet.declare_restored(*id));
+    for id in restored.iter() {
+        fleet.declare_restored(*id);
+    }
     start(&mut fleet, order);
     fleet.pass(12);
     is_whole(&fleet)
@@ -62,10 +68,14 @@ fn moved(rerun: &[i32], intact: &[i32]) -> Vec<i32> {
     let mut fleet = Fleet::grown(3);
     let image = fleet.image(1).clone();
     let copies = fleet.journals.clone();
-    (1..=3).for_each(|id| fleet.stop(id));
+    for id in 1..=3 {
+        fleet.stop(id);
+    }
     start(&mut fleet, rerun);
     fleet.pass(12);
-    (1..=3).for_each(|id| fleet.stop(id));
+    for id in 1..=3 {
+        fleet.stop(id);
+    }
     for id in 1..=3 {
         let mut process = broker(id);
         if !intact.contains(&id) {

@@ -142,7 +142,9 @@ fn an_operation_that_could_never_end_is_refused_with_its_partitions_and_the_reme
 fn a_cluster_grows_from_one_broker_to_five_and_shrinks_back() {
     let mut cluster = cluster(1, 10, 1);
     cluster.run(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
-    (2..=5).for_each(|id| drop(cluster.run(Command::RegisterBroker(broker(id)))));
+    for id in 2..=5 {
+        drop(cluster.run(Command::RegisterBroker(broker(id))));
+    }
     let counts = |cluster: &Cluster, name| cluster.assignments(name).iter().map(|one| one.replicas.len()).max();
     cluster.begin(Rebalance { replicas: None }).unwrap();
     cluster.execute();
@@ -172,7 +174,9 @@ fn two_executors_stay_within_the_limit_of_a_broker() {
     let mut cluster = cluster(4, 20, 3);
     cluster.begin(decommission(2, true)).unwrap();
     cluster.begin(decommission(3, true)).unwrap();
-    [1, 2, 1].into_iter().for_each(|number| cluster.offer(number));
+    for number in [1, 2, 1] {
+        cluster.offer(number);
+    }
     assert_eq!(moving(&cluster.image).count(), MAX_MOVES_PER_BROKER);
 }
 
@@ -240,7 +244,9 @@ fn witnesses_leave_with_their_broker() {
     cluster.run(witness(3));
     cluster.create_one(topic("pairs", 9, 2)).unwrap();
     assert!(refused(cluster.begin(decommission(3, false))).1.contains("no broker can hold the witness of pairs-0"));
-    (4..=5).for_each(|id| drop(cluster.run(witness(id))));
+    for id in 4..=5 {
+        drop(cluster.run(witness(id)));
+    }
     cluster.begin(Replace { old: BrokerId(3), new: BrokerId(5) }).unwrap();
     cluster.execute();
     assert!(cluster.assignments("pairs").iter().all(|one| one.witness == Some(BrokerId(5))));

@@ -143,7 +143,9 @@ fn the_replica_of_a_lost_broker_does_not_displace_the_witness() {
 #[test]
 fn a_rebalance_fills_a_new_rack_that_has_all_witnesses() {
     let mut cluster = with_pairs(2, 12, &[]);
-    (1..=3).for_each(|id| join(&mut cluster, Broker { rack: Some(format!("r{id}")), ..broker(id) }));
+    for id in 1..=3 {
+        join(&mut cluster, Broker { rack: Some(format!("r{id}")), ..broker(id) });
+    }
     assert_eq!(mend(&mut cluster), 0);
     cluster.begin(Rebalance { replicas: None }).unwrap();
     cluster.execute();

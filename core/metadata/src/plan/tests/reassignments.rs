@@ -51,7 +51,9 @@ fn reached(cluster: &Cluster) -> FinishReassignment {
 /// Checks that the assignment, including a reassignment in progress, survives writing and replaying a snapshot.
 fn assert_kept(cluster: &Cluster) {
     let mut replay = Replay::new(LocalState { broker: Some(BrokerId(1)), ..LocalState::default() });
-    crate::snapshot_records(&cluster.image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
+    for record in crate::snapshot_records(&cluster.image).unwrap().iter() {
+        replay.feed(record).unwrap();
+    }
     assert_eq!(replay.finish().unwrap().topic("a").unwrap().partitions, [assignment(cluster)]);
 }
 

@@ -45,7 +45,9 @@ fn state(image: &Image) -> String {
 
 pub(super) fn reloaded(image: &Image, local: crate::LocalState) -> Image {
     let mut replay = crate::Replay::new(local);
-    crate::snapshot_records(image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
+    for record in crate::snapshot_records(image).unwrap().iter() {
+        replay.feed(record).unwrap();
+    }
     replay.finish().unwrap()
 }
 

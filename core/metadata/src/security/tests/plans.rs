@@ -195,7 +195,9 @@ fn a_deletion_is_bounded_and_a_large_snapshot_has_small_parts() {
     let records = snapshot_records(&image).unwrap();
     assert!(records.len() > 5 && records.iter().all(|record| record.len() < 512 * 1024));
     let mut replay = Replay::new(LocalState::default());
-    records.iter().for_each(|record| replay.feed(record).unwrap());
+    for record in records.iter() {
+        replay.feed(record).unwrap();
+    }
     assert!(replay.finish().unwrap().security() == image.security());
 
     assert_eq!(codes(&mut image, SecurityCommand::DeleteAcls(vec![AclFilter::default(), read("t1").into()])), [42, 0]);

@@ -41,7 +41,9 @@ fn list(
 fn fixture() -> Admin {
     let mut admin = Admin::new(&[]);
     admin.world.topic("a", 2, &[]);
-    (2..=4).for_each(|id| admin.broker(id));
+    for id in 2..=4 {
+        admin.broker(id);
+    }
     admin
 }
 

@@ -70,7 +70,9 @@ impl PendingRead {
         let corruption = (error == ErrorCode::KafkaStorageError).then(|| self.corruption(cx)).flatten();
         let field = corruption.map_or(field, Bytes::from);
         cx.connection.throttle.count_read(&cx.shared.quotas, cx.now.instant, field.len());
-        self.0.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|one| one.error_code = error.code());
+        for one in self.0.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            one.error_code = error.code();
+        }
         self.0.unknown_tagged_fields.insert(TAG, field);
         wire::encode_body(&self.0, cx.version.min(CODEC_MAX)).map(Step::Reply)
     }

@@ -135,7 +135,8 @@ impl Offers {
         let view = tiers.view;
         let log = &view.log;
         let committed_only = self.reading.committed_only;
-        let freed = part.plan.as_ref().filter(|_| !part.pending.is_empty()).and_then(|plan| plan.ranges.first());
+        let freed =
+            if part.pending.is_empty() { None } else { part.plan.as_ref().and_then(|plan| plan.ranges.first()) };
         let from = match part.position {
             Some(SharePosition::At(_) | SharePosition::Blocked) if freed.is_some() => freed.map(|it| *it.start()),
             Some(SharePosition::At(offset)) => Some(offset),
@@ -212,9 +213,10 @@ impl Offers {
         let aborted = AbortedBatches::new(aborted);
         let mut offer = Offer { from, to: from, ..Offer::default() };
         for (header, place) in batches(bytes) {
-            let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
+            if self.is_full() || header.last_offset() < offer.to {
                 break;
-            };
+            }
+            let batch = &bytes[place];
             self.bytes += batch.len();
             let spans = self.spans(&header, batch, aborted.contains(&header));
             for span in spans.into_iter().filter(|span| *span.end() >= from) {

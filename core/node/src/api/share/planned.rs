@@ -42,7 +42,7 @@ pub(super) fn note_room(cx: &Context<'_>, group: &Arc<str>, partition: TopicPart
 /// average may be far too low here, and a fetch loads cold pages only a few times.
 fn likely_bytes(log: &LogView, from: Offset, records: i64, seen: u64) -> usize {
     let offsets = (log.log_end() - log.first_kept()).unsigned_abs();
-    let each = log.size_bytes().checked_div(offsets).filter(|_| from >= log.local_start());
+    let each = if from >= log.local_start() { log.size_bytes().checked_div(offsets) } else { None };
     let each = each.map(|each| each.max(seen));
     let bytes = each.map(|each| (each + each / 4 + 1).saturating_mul(records.unsigned_abs()));
     bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX)

@@ -38,8 +38,11 @@ pub(super) fn cut(
     acquired: &Acquired,
     mut thin: impl FnMut(&BatchHeader, &Bytes) -> Option<Bytes>,
 ) -> Bytes {
+    if acquired.is_empty() {
+        return Bytes::new();
+    }
     let mut kept: Vec<Bytes> = Vec::new();
-    for piece in pieces.iter().filter(|_| !acquired.is_empty()) {
+    for piece in pieces {
         let mut places: Vec<Range<usize>> = Vec::new();
         for (header, place) in batches(piece) {
             let Some(span) = within(&header, acquired).next() else { continue };

@@ -104,16 +104,22 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         return Err(refusal);
     }
     if is_fetch && !closes {
-        named.keys().for_each(|partition| _ = session.partitions.entry(*partition).or_default());
-        request.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
+        for partition in named.keys() {
+            _ = session.partitions.entry(*partition).or_default();
+        }
+        for partition in &request.forgotten {
+            _ = session.partitions.remove(partition);
+        }
     }
     let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect();
-    for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
-        let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
-        part.fetches = !closes;
-        part.position = last.position;
-        part.told = last.error;
-        part.plan.clone_from(&last.plan);
+    if is_fetch || closes {
+        for (partition, last) in &session.partitions {
+            let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
+            part.fetches = !closes;
+            part.position = last.position;
+            part.told = last.error;
+            part.plan.clone_from(&last.plan);
+        }
     }
     // Each fetch begins with another partition, so that a busy one cannot starve the others.
     let mut parts: Vec<Part> = parts.into_values().collect();

@@ -166,12 +166,16 @@ impl PendingShareRequest {
             if !offers.cold.is_empty() && self.warm_rounds < MAX_WARM_ROUNDS {
                 self.stage = Stage::Warming(offers.cold.len());
                 self.warm_rounds += 1;
-                offers.cold.into_iter().for_each(|job| _ = cx.warm(job));
+                for job in offers.cold {
+                    _ = cx.warm(job);
+                }
                 return Ok(Poll::Pending);
             }
             let is_too_little = self.wanted.is_some_and(|wanted| offers.bytes < wanted.min_bytes) && !offers.has_more;
             if is_too_little && until.is_some() {
-                exchanges.iter_mut().for_each(|(_, exchange)| exchange.offer = None);
+                for (_, exchange) in &mut exchanges {
+                    exchange.offer = None;
+                }
             }
         }
         exchanges.retain(|(_, one)| {
@@ -192,7 +196,7 @@ impl PendingShareRequest {
     /// Sends the entries of the partitions with these indexes to the coordinator.
     fn call(&mut self, cx: &mut Context<'_>, exchanges: Vec<(usize, PartitionExchange)>) {
         for (at, exchange) in &exchanges {
-            self.parts.get_mut(*at).into_iter().for_each(|part| part.sent(exchange));
+            self.parts[*at].sent(exchange);
         }
         let (indexes, partitions) = exchanges.into_iter().unzip();
         let (max_records, is_exact) = self.wanted.map_or((0, false), |wanted| (wanted.max_records, wanted.is_exact));
@@ -210,7 +214,7 @@ impl PendingShareRequest {
     fn read(&mut self, cx: &mut Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
         let image = cx.image();
         let mut offers =
-            self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(&self.key.0, self.reading, &wanted));
+            if may_offer { self.wanted.map(|wanted| Offers::new(&self.key.0, self.reading, &wanted)) } else { None };
         let mut exchanges = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
             if !part.is_permitted(cx, &image) {
@@ -220,7 +224,9 @@ impl PendingShareRequest {
                 exchanges.extend(part.unanswered.clone().map(|exchange| (at, exchange)));
                 continue;
             };
-            if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
+            if part.fetches
+                && let Some(offers) = &mut offers
+            {
                 let has_due_times = Policy::of_partition(&image, part.own).is_some_and(Policy::has_due_times);
                 let now = has_due_times.then_some(cx.now.wall);
                 offers.add(cx.tiers(&view), now, part, &mut exchange);
@@ -262,7 +268,7 @@ impl PendingShareRequest {
         let is_withheld = self.parts.iter().any(|part| {
             part.position == Some(SharePosition::Withheld) || part.plan.as_ref().is_some_and(|plan| plan.awaits_member)
         });
-        if let Some(wanted) = self.wanted.as_mut().filter(|_| is_withheld) {
+        if is_withheld && let Some(wanted) = &mut self.wanted {
             let wait = self.parts.iter().filter_map(|part| part.plan.as_ref()?.max_wait()).min();
             wanted.deadline = wanted.deadline.min(cx.now.instant.after(wait.unwrap_or(WITHHELD_WAIT)));
         }
@@ -277,7 +283,9 @@ impl PendingShareRequest {
         self.origin.is_repeat = true;
         if is_gone || now >= self.expires_at {
             let error = if is_gone { ErrorCode::InvalidRecordState } else { ErrorCode::CoordinatorNotAvailable };
-            self.parts.iter_mut().for_each(|part| part.fail_pending(error));
+            for part in &mut self.parts {
+                part.fail_pending(error);
+            }
             self.closes = false;
         }
         let next = match self.waits_until(now) {

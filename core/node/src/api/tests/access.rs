@@ -105,7 +105,9 @@ fn a_revoked_permission_takes_effect_on_open_connections() {
         (Mutation::TrustIdlePartitions, revoked_from_an_idle_session),
         (Mutation::KeepOldDecisions, revoked_from_a_waiting_fetch),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("a_revoked_permission_takes_effect_on_open_connections", &stories);
 }
 
@@ -142,7 +144,9 @@ fn sessions_and_cached_responses_belong_to_one_user() {
         (Mutation::ShareAcrossPrincipals, session_of_another_user),
         (Mutation::ShareAcrossPrincipals, cached_response_of_another_user),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("sessions_and_cached_responses_belong_to_one_user", &stories);
 }
 

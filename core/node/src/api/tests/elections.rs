@@ -20,14 +20,18 @@ const UNAVAILABLE: i16 = ErrorCode::LeaderNotAvailable.code();
 /// partition 2.
 fn fixture() -> (World, ConnectionId, [TopicPartition; 3]) {
     let mut world = World::new(1);
-    (2..=4).for_each(|id| world.neighbour(id, None));
+    for id in 2..=4 {
+        world.neighbour(id, None);
+    }
     let id = world.placed("t", &[&[1, 2, 3], &[2, 3, 4], &[1, 2, 3]]);
     let at = [0, 1, 2].map(|number| TopicPartition::new(id, number));
     world.follow(at[0], 5, Some(2));
     world.hint(at[1], 5, 2, &[2, 3]);
     world.lead(at[2], 7, &[1, 3]);
     world.set_reachable(2, false);
-    at.iter().for_each(|partition| world.settle(*partition));
+    for partition in at.iter() {
+        world.settle(*partition);
+    }
     let connection = world.connect();
     (world, connection, at)
 }
@@ -95,7 +99,9 @@ fn a_leader_that_is_reachable_again_is_named_at_once() {
     let (mut world, connection, at) = fixture();
     world.send(connection, 9, 1, &all());
     world.set_reachable(2, true);
-    at.iter().for_each(|partition| world.settle(*partition));
+    for partition in at.iter() {
+        world.settle(*partition);
+    }
     let (_, response) = world.receive::<MetadataRequest>(connection, 9).expect("an answer");
     assert_eq!(leaders(&response), [(0, 2), (0, 2), (0, 1)]);
 }
@@ -141,12 +147,16 @@ fn find_coordinator_waits_for_the_election_of_a_coordinator() {
     world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.clone() });
     let topic = std::sync::Arc::clone(world.shared.directory.image().topic(&name).expect("it is created"));
     let all: Vec<_> = (0..topic.partition_count()).map(|number| TopicPartition::new(topic.id, number)).collect();
-    all.iter().for_each(|partition| world.settle(*partition));
+    for partition in all.iter() {
+        world.settle(*partition);
+    }
     let key = || StrBytes::from_static_str("group");
     world.send(connection, 3, 1, &FindCoordinatorRequest::default().with_key(key()));
     world.send(connection, 4, 2, &FindCoordinatorRequest::default().with_coordinator_keys(vec![key()]));
     assert!(world.receive_bytes(connection).is_none());
-    all.iter().for_each(|partition| elect(&mut world, *partition, 4));
+    for partition in all.iter() {
+        elect(&mut world, *partition, 4);
+    }
     let (_, response) = world.receive::<FindCoordinatorRequest>(connection, 3).expect("an answer");
     assert_eq!((response.error_code, response.node_id.0), (0, 4));
     let (_, response) = world.receive::<FindCoordinatorRequest>(connection, 4).expect("an answer");
@@ -160,7 +170,8 @@ fn a_slow_broker_closes_the_connection_at_the_first_request_for_a_missing_coordi
         let name = millrace_metadata::CONSUMER_OFFSETS;
         world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.to_owned() });
         let topic = std::sync::Arc::clone(world.shared.directory.image().topic(name).expect("it is created"));
-        for number in (0..topic.partition_count()).filter(|_| is_led) {
+        let led = if is_led { topic.partition_count() } else { 0 };
+        for number in 0..led {
             elect(&mut world, TopicPartition::new(topic.id, number), 4);
         }
         let conditions = Conditions { drained: Some(BROKER), is_drained_slow, ..Conditions::default() };
@@ -251,7 +262,9 @@ fn a_closed_connection_ends_its_waits() {
 #[test]
 fn a_leader_that_may_be_unreachable_is_not_named() {
     let mut world = World::new(1);
-    (2..=3).for_each(|id| world.neighbour(id, None));
+    for id in 2..=3 {
+        world.neighbour(id, None);
+    }
     let id = world.placed("t", &[&[2, 3]]);
     let at = TopicPartition::new(id, 0);
     world.hint(at, 5, 2, &[2, 3]);
@@ -283,7 +296,9 @@ fn a_list_waits_for_a_coordinator_and_leaves_out_one_that_stays_offline() {
     ) {
         for (leader, expected) in [(Some(3), ErrorCode::None), (None, overdue)] {
             let mut world = World::new(1);
-            (2..=4).for_each(|id| world.neighbour(id, None));
+            for id in 2..=4 {
+                world.neighbour(id, None);
+            }
             world.finalize();
             let at = TopicPartition::new(world.placed(topic, &[&[2, 3, 4]]), 0);
             world.hint(at, 5, 2, &[2, 3]);
@@ -292,7 +307,9 @@ fn a_list_waits_for_a_coordinator_and_leaves_out_one_that_stays_offline() {
             let connection = world.connect();
             world.send(connection, 0, 1, &R::default());
             assert!(world.receive_bytes(connection).is_none(), "{topic}");
-            leader.into_iter().for_each(|leader| elect(&mut world, at, leader));
+            if let Some(leader) = leader {
+                elect(&mut world, at, leader);
+            }
             world.advance(1_000);
             assert_eq!(code(world.receive::<R>(connection, 0).expect("an answer").1), expected.code(), "{topic}");
             world.advance(15_000);

@@ -81,7 +81,9 @@ fn a_compacted_topic_returns_no_run_of_empty_batches() {
         let batch = batch.push(Some(&[key]), Some(b"x")).build().unwrap();
         world.request(connection, 9, &produce(-1, "t", &[(0, batch)]));
     }
-    (0..15).for_each(|_| world.advance(4_000));
+    for _ in 0..15 {
+        world.advance(4_000);
+    }
     for isolation_level in [0, 1] {
         let response = world.request(connection, 10, &fetch("t", &[(0, 0)]).with_isolation_level(isolation_level));
         assert_eq!(bases(&response.responses[0].partitions[0]), [0, 7]);
@@ -196,10 +198,14 @@ fn only_the_first_batch_may_exceed_the_limits() {
     world.send(connection, 12, 1, &request);
     assert_eq!(sizes(received(&mut world, connection, 12)), [2, 1, 0]);
     request.max_bytes = 1 << 20;
-    request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 1_500);
+    for partition in &mut request.topics[0].partitions {
+        partition.partition_max_bytes = 1_500;
+    }
     world.send(connection, 12, 1, &request);
     assert_eq!(sizes(received(&mut world, connection, 12)), [1, 1, 1]);
-    request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 5);
+    for partition in &mut request.topics[0].partitions {
+        partition.partition_max_bytes = 5;
+    }
     world.send(connection, 12, 1, &request);
     assert_eq!(sizes(received(&mut world, connection, 12)), [1, 0, 0], "only the first batch may exceed a limit");
 }
@@ -258,7 +264,9 @@ fn a_backlog_is_returned_without_a_wait() {
     }
     let behind = |offset| fetch("t", &[(0, offset), (1, 0)]).with_min_bytes(1 << 20);
     let by_partition = |mut request: FetchRequest| {
-        request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 2_500);
+        for partition in &mut request.topics[0].partitions {
+            partition.partition_max_bytes = 2_500;
+        }
         request
     };
     for (request, offsets, why) in [

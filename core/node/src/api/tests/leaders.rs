@@ -45,7 +45,9 @@ fn metadata(world: &mut World, connection: ConnectionId) -> Vec<MetadataResponse
     let brokers: Vec<BrokerId> = response.brokers.iter().map(|broker| broker.node_id).collect();
     let partitions: Vec<_> = response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
     let leaders = partitions.iter().map(|partition| partition.leader_id).filter(|leader| leader.0 != -1);
-    leaders.for_each(|leader| assert!(brokers.contains(&leader), "the response has no endpoint of {leader:?}"));
+    for leader in leaders {
+        assert!(brokers.contains(&leader), "the response has no endpoint of {leader:?}");
+    }
     partitions
 }
 
@@ -78,7 +80,9 @@ fn responses_name_only_reachable_brokers() {
 #[test]
 fn a_broker_without_a_reachable_majority_names_all_brokers() {
     let (mut world, connection, _) = fixture();
-    (2..=4).for_each(|id| world.set_reachable(id, false));
+    for id in 2..=4 {
+        world.set_reachable(id, false);
+    }
     assert_eq!(brokers(&mut world, connection), (vec![1, 2, 3, 4], vec![]));
     world.set_reachable(4, true);
     assert_eq!(brokers(&mut world, connection), (vec![1, 2, 3, 4], vec![]), "two of four are no majority");

@@ -79,7 +79,9 @@ impl Fixture {
         let sessions = ["a", "b", "c"].into_iter().map(|member| (member, (world.connect(), 0))).collect();
         let mut fixture =
             Self { world, shard, topic, sessions, callers: Vec::new(), failure: None, loses_answers: false };
-        ["a", "b"].into_iter().for_each(|member| fixture.join(member));
+        for member in ["a", "b"] {
+            fixture.join(member);
+        }
         fixture
     }
 
@@ -220,7 +222,9 @@ impl Fixture {
         let request = produce(-1, "t", &[(0, records.push(None, Some(b"x")).build().unwrap())]);
         self.world.send(self.sessions["c"].0, 9, 0, &request.with_transactional_id(Some(text("id").into())));
         self.world.answer_routed(ErrorCode::None.into());
-        outcome.into_iter().for_each(|outcome| self.end(id, outcome));
+        if let Some(outcome) = outcome {
+            self.end(id, outcome);
+        }
     }
 
     fn end(&mut self, id: i64, outcome: TransactionOutcome) {
@@ -365,7 +369,9 @@ fn a_corrupt_batch_is_neither_delivered_nor_skipped() {
     // the record's value.
     for (position, bit) in [(7, 2), (26, 2), (22, 5), (batch(&["x"]).len() as u64 - 2, 0)] {
         let mut fixture = Fixture::new(&[EARLIEST]);
-        (0..8).for_each(|_| fixture.produce(0, &["x"]));
+        for _ in 0..8 {
+            fixture.produce(0, &["x"]);
+        }
         let file = partition_dir(TopicPartition::new(fixture.topic, 0)).join(format!("{:020}.log", 0));
         let position = batch(&["x"]).len() as u64 + position;
         fixture.world.storage.disk.flip_bit(&file, position, bit).unwrap();
@@ -442,7 +448,9 @@ fn a_fetch_over_the_quota_acknowledges_but_acquires_nothing() {
     let mut fixture = Fixture::new(&[EARLIEST]);
     fixture.produce(0, &["small"]);
     assert_eq!(acquired(&fixture.fetch("b", 10)), [(0, 0, 1)]);
-    (0..2).for_each(|_| fixture.produce(0, &[&"x".repeat(20_000)]));
+    for _ in 0..2 {
+        fixture.produce(0, &[&"x".repeat(20_000)]);
+    }
     fixture.world.limit_client(&[(millrace_types::quota::QuotaKey::ConsumerByteRate, 1_000.0)]);
     let first = fixture.fetch("a", 10);
     assert_eq!(acquired(&first), [(1, 1, 1)], "one batch is above the quota of a window");

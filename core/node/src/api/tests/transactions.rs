@@ -152,7 +152,9 @@ fn a_batch_does_not_overtake_a_refused_one() {
         (Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal),
         (Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal_by_the_replica),
     ];
-    stories.iter().for_each(|(_, story)| story());
+    for (_, story) in stories.iter() {
+        story();
+    }
     assert_noticed("a_batch_does_not_overtake_a_refused_one", &stories);
 }
 

@@ -141,25 +141,24 @@ impl Envelope {
             let mut add = |header: &BatchHeader, record: &RawRecord<'_>, _: &Bytes| {
                 let offset = header.offset_of(record);
                 while let Some(job) = jobs.next_if(|job| job.offset <= offset) {
-                    self.add(
-                        &mut sheet,
-                        job,
-                        Some((record, header.timestamp_of(record))).filter(|_| job.offset == offset),
-                    );
+                    let found = (job.offset == offset).then(|| (record, header.timestamp_of(record)));
+                    self.add(&mut sheet, job, found);
                 }
                 Ok(())
             };
             while records.read_next(&mut add).is_some() {}
         }
-        jobs.for_each(|job| self.add(&mut sheet, job, None));
+        for job in jobs {
+            self.add(&mut sheet, job, None);
+        }
         let BatchDraft { batch, offsets, problem, .. } = sheet;
-        let batch = batch.build().ok().filter(|_| !offsets.is_empty());
+        let batch = if offsets.is_empty() { None } else { batch.build().ok() };
         DeadLetters { batch: batch.map(|batch| (self.target.1, batch, offsets)), problem }
     }
 
     fn add(&self, sheet: &mut BatchDraft, job: &DeadJob, found: Option<(&RawRecord<'_>, Timestamp)>) {
         let (record, timestamp) = found.unzip();
-        let record = record.filter(|_| self.copies);
+        let record = if self.copies { record } else { None };
         if sheet.batch.size() >= BATCH_BYTES {
             return;
         }

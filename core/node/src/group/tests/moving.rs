@@ -24,7 +24,9 @@ impl Hosts {
         let cluster = Cluster::led(seed, 3, LogConfig::default(), min_in_sync);
         let (calls, responses) = Default::default();
         let mut hosts = Self { cluster, cores: BTreeMap::new(), calls, responses, next: 0 };
-        (0..3).for_each(|at| hosts.start(at));
+        for at in 0..3 {
+            hosts.start(at);
+        }
         hosts.run(50);
         hosts
     }

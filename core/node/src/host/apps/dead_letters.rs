@@ -93,12 +93,16 @@ fn compose(
         jobs.truncate(found);
     }
     if downloads.awaited.is_some() {
-        front.remote.calls(now.instant).into_iter().for_each(|call| host.call_store(call));
+        for call in front.remote.calls(now.instant) {
+            host.call_store(call);
+        }
     }
     // Checksums and decompression take too long for the thread that receives calls.
     let complete = host.completer();
     host.run(StorageJob::new("letters", move || {
-        read.cold.drain(..).for_each(WarmJob::run);
+        for job in read.cold.drain(..) {
+            job.run();
+        }
         let is_intact = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|header| header.is_checksum_valid(batch));
         let mut dead_letters = DeadLetters::default();
         let count = read.batches.len();
@@ -110,7 +114,9 @@ fn compose(
         }
         let unread = read.problem.map(|why| format!("The records of the jobs cannot be read: {why}.").into());
         dead_letters.problem = dead_letters.problem.or(unread);
-        answer_message(from, answer(dead_letters)).into_iter().for_each(&*complete);
+        if let Some(message) = answer_message(from, answer(dead_letters)) {
+            complete(message);
+        }
     }));
     Ok(())
 }

@@ -42,7 +42,9 @@ impl Broker {
         }
         for millis in [1_000, 3_000] {
             broker.now = at_ms(millis);
-            (0..topics.len()).for_each(|number| broker.step(number, ReplicaEvent::Timer));
+            for number in 0..topics.len() {
+                broker.step(number, ReplicaEvent::Timer);
+            }
         }
         broker
     }

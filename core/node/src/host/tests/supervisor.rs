@@ -33,7 +33,9 @@ fn running(count: i32) -> (World, Supervisor, Recorder) {
     let world = World::new(1);
     let mut supervisor = Supervisor::default();
     let mut host = Recorder::new(&world);
-    (0..count).for_each(|number| supervisor.handle(partition(number), start(&world, number), &mut host));
+    for number in 0..count {
+        supervisor.handle(partition(number), start(&world, number), &mut host);
+    }
     host.sent();
     (world, supervisor, host)
 }

@@ -87,7 +87,9 @@ impl Cluster {
             now: Now::default(),
             token: 0,
         };
-        (1..=3).for_each(|id| cluster.start(id, 1, Vec::new()));
+        for id in 1..=3 {
+            cluster.start(id, 1, Vec::new());
+        }
         cluster
     }
 
@@ -223,7 +225,9 @@ impl Cluster {
     fn lead(&mut self) {
         for id in 1..=3 {
             let led: Vec<TopicPartition> = self.nodes[&id].replicas.keys().copied().collect();
-            led.into_iter().for_each(|partition| self.step(id, MetadataEvent::ReplicaLed { partition }));
+            for partition in led {
+                self.step(id, MetadataEvent::ReplicaLed { partition });
+            }
         }
     }
 

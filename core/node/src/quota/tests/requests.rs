@@ -19,7 +19,9 @@ fn fixture(sizes: &[usize]) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 1, &[]);
     let connection = world.connect();
-    sizes.iter().for_each(|size| _ = world.request(connection, 9, &produce(-1, "t", &[(0, records(*size))])));
+    for size in sizes.iter() {
+        _ = world.request(connection, 9, &produce(-1, "t", &[(0, records(*size))]));
+    }
     world.take_log();
     (world, connection)
 }
@@ -56,7 +58,9 @@ fn held_requests_without_acknowledgement_begin_one_mute_after_another() {
     let (mut world, connection) = fixture(&[]);
     world.limit_client(&[(ProducerByteRate, 1_000.0)]);
     world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
-    (1..=2).for_each(|id| world.send(connection, 9, id, &produce(0, "t", &[(0, records(15_000))])));
+    for id in 1..=2 {
+        world.send(connection, 9, id, &produce(0, "t", &[(0, records(15_000))]));
+    }
     assert!(world.connection(connection).has_delayed_produce());
     world.advance(500);
     assert!(!world.connection(connection).has_delayed_produce());

@@ -24,7 +24,9 @@ const WITHOUT: &str = "Produce 0, ListOffsets 1, Metadata 0 1 2, OffsetCommit 1 
 /// Returns the broker's response to a request whose fields are made from `bits`. Calls to other cores fail.
 fn response(world: &World, key: ApiKey, version: i16, bits: &[u8]) -> Option<Frame> {
     let mut frame = BytesMut::new();
-    [key as i16, version, 0, 7, -1].into_iter().for_each(|field| frame.put_i16(field));
+    for field in [key as i16, version, 0, 7, -1] {
+        frame.put_i16(field);
+    }
     frame.put_bytes(0, usize::from(key.request_header_version(version) >= 2));
     match (key, version) {
         // These versions have no layout. The bytes are acks=1, a timeout, and no topic.
@@ -96,7 +98,9 @@ fn the_field_is_found_before_tagged_fields_and_across_chunks() {
     let frame = wire::respond(ApiKey::Produce, 10, 1, wire::encode_body(&redirect, 10).unwrap()).unwrap();
     assert!(check(ApiKey::Produce, 10, &frame));
     let mut body = Frame::new();
-    [0; 6].iter().for_each(|byte| body.push(Bytes::copy_from_slice(&[*byte])));
+    for byte in [0; 6].iter() {
+        body.push(Bytes::copy_from_slice(&[*byte]));
+    }
     assert!(check(ApiKey::Heartbeat, 1, &wire::respond(ApiKey::Heartbeat, 1, 1, body.clone()).unwrap()));
     assert!(!check(ApiKey::ApiVersions, 99, &wire::respond(ApiKey::ApiVersions, 99, 1, body).unwrap()));
 }

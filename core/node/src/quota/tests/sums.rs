@@ -28,7 +28,9 @@ fn a_byte_rate_waits_as_in_kafka() {
     let limit = limit(500.0, 11);
     assert!((0..10).all(|second| limit.add_bytes(at(second * 1_000), 400).is_zero()));
     assert_eq!(limit.add_bytes(at(10_500), 2_300).as_millis(), 2_100, "600 B/s over 10.5 s");
-    (0..10).for_each(|second| _ = limit.add_bytes(at(12_600 + second * 1_000), 400));
+    for second in 0..10 {
+        _ = limit.add_bytes(at(12_600 + second * 1_000), 400);
+    }
     assert!(limit.add_bytes(at(22_600), 0).is_zero(), "the sample of the spike has expired");
 }
 
@@ -41,7 +43,9 @@ fn thread_time_waits_as_in_kafka() {
     };
     assert!((0..10).all(|second| work(second * 1_000, 4.0) == 0));
     assert_eq!(work(10_500, 67.1), 210);
-    (0..11).for_each(|second| _ = work(10_710 + second * 1_000, 4.0));
+    for second in 0..11 {
+        _ = work(10_710 + second * 1_000, 4.0);
+    }
     assert_eq!(work(21_710, 0.0), 0);
     assert_eq!(work(21_710, 500.0), 1_000, "the wait is at most one sample");
     assert!((1..=10).all(|second| work(21_710 + second * 1_000, 0.0) == 1_000));
@@ -55,7 +59,9 @@ fn the_token_bucket_waits_as_in_kafka() {
     assert_eq!([0, 5_000].map(|now| limit.bucket_wait(at(now)).as_millis()), [8_000, 3_000]);
     limit.charge(at(5_000), 90.0);
     assert_eq!(limit.bucket_wait(at(5_000)).as_millis(), 12_000);
-    [2e9, -2e9].into_iter().for_each(|amount| limit.charge(at(5_000), amount));
+    for amount in [2e9, -2e9] {
+        limit.charge(at(5_000), amount);
+    }
     assert_eq!(limit.bucket_wait(at(5_000)).as_millis(), 12_000, "a huge refused topic does not refill the bucket");
 }
 
@@ -132,6 +138,8 @@ fn an_address_over_its_rate_is_closed_and_not_counted() {
     assert_eq!(admit(11_000, "10.0.0.1"), at_once);
     let counts: Vec<u64> = world.shared.quotas.throttled().map(|waits| waits.count).collect();
     assert_eq!(counts, [0, 0, 0, 0, 100, 1]);
-    (0..200).for_each(|host| _ = admit(11_000, &format!("10.1.0.{host}")));
+    for host in 0..200 {
+        _ = admit(11_000, &format!("10.1.0.{host}"));
+    }
     assert_eq!(world.shared.quotas.rates(), MAX_RATES + 1);
 }

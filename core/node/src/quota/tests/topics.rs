@@ -26,7 +26,9 @@ fn call<R: Request>(world: &mut World, version: i16, request: &R) -> R::Response
     while let Some((from, command)) = world.commands.pop_front() {
         let mut image = Image::clone(&world.shared.directory.image());
         let planned = plan(&image, &mut TopicIds::new((100 + connection.0).into()), command);
-        planned.entry.iter().for_each(|entry| apply(&mut image, entry).unwrap());
+        if let Some(entry) = &planned.entry {
+            apply(&mut image, entry).unwrap();
+        }
         world.shared.directory.publish_image(image.into());
         world.answer(from, Answer::Metadata(planned.result));
         world.run();

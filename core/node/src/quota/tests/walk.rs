@@ -62,7 +62,10 @@ fn walk(seed: u64) {
 
 #[test]
 pub(super) fn many_connections_get_the_quota_and_no_more() {
-    (0..std::env::var_os("MILLRACE_QUOTA_SEEDS").map_or(12, |it| it.to_str().unwrap().parse().unwrap())).for_each(walk);
+    let seeds = std::env::var_os("MILLRACE_QUOTA_SEEDS").map_or(12, |it| it.to_str().unwrap().parse().unwrap());
+    for seed in 0..seeds {
+        walk(seed);
+    }
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn describe_topic(topic: FetchedTopic, rights: &Permissions, room: &mut usize) -
     let may_read = rights.allows(Operation::Read, Resource::Topic(&topic.name));
     let row = |one: FetchedOffset| {
         let mut row = Partition::default().with_partition_index(one.partition).with_start_offset(one.offset);
-        if let Some(left) = room.checked_sub(one.metadata.len()).filter(|_| may_read) {
+        if may_read && let Some(left) = room.checked_sub(one.metadata.len()) {
             *room = left;
             row.unknown_tagged_fields.insert(CARRY_TAG, Bytes::copy_from_slice(one.metadata.as_bytes()));
         }

@@ -77,7 +77,8 @@ impl<K: Ord + Send + 'static> Guard<K> {
             let call = holds.get(group).copied().map_or(ShareCall::CountJobs, ShareCall::HoldDeadLetters);
             RoutedCall::Share { group: group.clone(), body: call.encode() }
         };
-        let calls: Vec<_> = groups.iter().filter(|_| image.topic(CONSUMER_OFFSETS).is_some()).map(ask).collect();
+        let calls: Vec<_> =
+            if image.topic(CONSUMER_OFFSETS).is_some() { groups.iter().map(ask).collect() } else { Vec::new() };
         let held_since = (!holds.is_empty()).then_some(cx.now.instant);
         let deadline = cx.now.instant.after(WAIT);
         gather::until(cx, calls.into_iter().map(Call::Routed), deadline, move |cx, answers| {
@@ -139,7 +140,10 @@ struct Facts {
 impl Facts {
     /// The queue and its dead-letter topic, if `stake` is about the deletion of that topic.
     fn hold(&self, stake: &Stake) -> Option<(Arc<str>, TopicId)> {
-        let name = stake.guard.as_deref().filter(|_| stake.jobs == Jobs::Active)?;
+        if stake.jobs != Jobs::Active {
+            return None;
+        }
+        let name = stake.guard.as_deref()?;
         Some((Arc::clone(&stake.queue), self.image.topic(name)?.id))
     }
 

@@ -30,7 +30,9 @@ fn records_of_a_lost_answer_come_with_the_next_fetch() {
 #[test]
 fn the_end_of_an_old_connection_releases_only_its_own_records() {
     let mut fixture = Fixture::new(&[EARLIEST]);
-    ["0", "1"].into_iter().for_each(|value| fixture.produce(0, &[value]));
+    for value in ["0", "1"] {
+        fixture.produce(0, &[value]);
+    }
     assert_eq!(acquired(&fixture.fetch("a", 1)), [(0, 0, 1)]);
     let (old, _) = fixture.sessions.insert("a", (fixture.world.connect(), 0)).unwrap();
     assert_eq!(acquired(&fixture.fetch("a", 1)), [(1, 1, 1)]);
@@ -48,7 +50,9 @@ fn new_records_at_the_offsets_of_lost_ones_are_delivered() {
         assert_eq!(fixture.acknowledge("a", 0, 1, &[1]), ErrorCode::None);
         let before = if is_lost { Fixture::new(&[EARLIEST]).world } else { fixture.world };
         fixture.world = before.crash(millrace_storage::CrashKind::Process);
-        fixture.sessions.values_mut().for_each(|session| *session = (fixture.world.connect(), 0));
+        for session in fixture.sessions.values_mut() {
+            *session = (fixture.world.connect(), 0);
+        }
         fixture.produce(0, &["a", "b", "c"]);
         assert_eq!(acquired(&fixture.fetch("a", 100)), [(first, first + 2, 1)]);
     }

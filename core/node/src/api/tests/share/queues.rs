@@ -114,7 +114,9 @@ fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
     let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
     fixture.schedule(Codec::None, &[("a", 0), ("a", 0)]);
     assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1)]);
-    ["a", "b"].into_iter().for_each(|member| fixture.send(member, |_| {}));
+    for member in ["a", "b"] {
+        fixture.send(member, |_| {});
+    }
     fixture.pass(100);
     assert_eq!(acquired(&fixture.received("a").expect("the acknowledgement needs the connection")), []);
     assert_eq!(fixture.received("b"), None);

@@ -95,7 +95,9 @@ pub(super) fn every_failure_has_the_same_answer() {
 #[test]
 pub(super) fn an_unknown_user_looks_like_a_known_one() {
     let brokers = [broker(&[]), broker(&[])];
-    brokers.iter().for_each(|shared| set_password(shared, "only512", Sha512, "c"));
+    for shared in brokers.iter() {
+        set_password(shared, "only512", Sha512, "c");
+    }
     let mut salts = BTreeSet::new();
     for user in ["alice", "nobody", "nobody2", "only512"] {
         let [one, other] = brokers.each_ref().map(|shared| {

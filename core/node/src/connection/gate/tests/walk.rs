@@ -34,7 +34,9 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
     let mut renew = |user: usize| {
         passwords[user] += 1;
         let password = passwords[user].to_string();
-        ScramMechanism::EVERY.iter().for_each(|hash| set_password(&shared, USERS[user], *hash, &password));
+        for hash in ScramMechanism::EVERY.iter() {
+            set_password(&shared, USERS[user], *hash, &password);
+        }
         passwords
     };
     renew(0);
@@ -50,7 +52,10 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
                 0..=3 => {
                     let other = (pick(&mut rng, SaslMechanism::EVERY), pick(&mut rng, &[0, 1]));
                     let same = session.map(|session| (session.mechanism, session.user));
-                    let (mechanism, user) = same.filter(|_| rng.below(10) > 0).unwrap_or(other);
+                    let (mechanism, user) = match same {
+                        Some(same) if rng.below(10) > 0 => same,
+                        _ => other,
+                    };
                     let is_right = rng.below(10) > 0;
                     let secret = match mechanism {
                         SaslMechanism::OAuthBearer if is_right => format!("{};idp;kafka;99999999;", USERS[user]),
