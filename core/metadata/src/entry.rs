@@ -151,6 +151,34 @@ pub enum EntryError {
     },
 }
 
+impl Change {
+    /// The topics that the change names, and whose replicas may therefore have to start, stop or take new settings.
+    #[must_use]
+    pub fn touched_topics(&self) -> Vec<TopicId> {
+        match self {
+            Self::CreateTopic(TopicRecord { id, .. })
+            | Self::CreatePartitions(NewAssignments { id, .. })
+            | Self::DeleteTopic { id }
+            | Self::SetTopicConfig { id, .. }
+            | Self::SetTarget(TopicTargets { id, .. })
+            | Self::TargetDone(TargetReached { id, .. })
+            | Self::Tiering(TieringChange::FollowBackUpAll(id)) => vec![*id],
+            Self::Adoption(change) => change.promoted().collect(),
+            Self::Genesis { .. }
+            | Self::Proposed(_)
+            | Self::SetAcceptors { .. }
+            | Self::RegisterBroker(_)
+            | Self::BrokerStarts(_)
+            | Self::Membership(_)
+            | Self::Security(_)
+            | Self::Tiering(_)
+            | Self::SetBrokerConfig { .. }
+            | Self::SetClientMetrics { .. }
+            | Self::SetGroupConfig { .. } => Vec::new(),
+        }
+    }
+}
+
 impl Entry {
     /// An entry of these changes.
     #[must_use]

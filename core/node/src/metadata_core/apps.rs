@@ -1,12 +1,23 @@
-//! The changes that an application needs confirmed by brokers: those that switch conditions on keys on (rule C1).
+//! The changes of the metadata on which an application must act.
 
 use millrace_metadata::config::CONDITIONAL_APPEND_ENABLE;
 use millrace_metadata::log::Log;
-use millrace_metadata::{Command, ConfigResource, Image, ItemError, ResourceChange};
+use millrace_metadata::{Command, ConfigResource, Image, ItemError, ResourceChange, Topic};
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
-/// Whether `command` names `conditional.append.enable`.
+/// Whether the step from `before` to `after` may change how logs are kept, although no topic's settings have changed.
+/// Adopted topics keep their tombstones while there is a link (rule E15).
+pub(super) fn may_change_logs(before: &Image, after: &Image) -> bool {
+    before.link().is_some() != after.link().is_some()
+}
+
+/// Whether that step does so for the logs of `topic`.
+pub(super) fn changes_logs_of(topic: &Topic, before: &Image, after: &Image) -> bool {
+    topic.policy.is_adopted && may_change_logs(before, after)
+}
+
+/// Whether the brokers must confirm `command`, because it may switch conditions on keys on (rule C1).
 pub(super) fn needs_confirmation(command: &Command) -> bool {
     let names_key = |change: &ResourceChange| change.operation.names(CONDITIONAL_APPEND_ENABLE.name);
     matches!(command, Command::SetConfigs(set) if !set.validate_only && set.resources.iter().any(names_key))

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_metadata::membership::Feature;
-use millrace_metadata::tiering::TieringChange;
-use millrace_metadata::{Assignment, Broker, Change, Entry, Image, TargetReached, Topic, TopicTargets};
+use millrace_metadata::{Assignment, Broker, Change, Entry, Image, Topic};
 use millrace_mutation::mutation;
 use millrace_raft::{ReplicaKey, Voter, VoterRole};
 use millrace_replica::{ReplicaKind, TargetVoters, log_config};
 use millrace_storage::LogConfig;
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
+use super::apps;
 use super::event::MetadataEffect;
 use super::unknown::is_deleted;
 
@@ -44,44 +44,16 @@ pub(super) fn follow(
     let mut touched = BTreeSet::new();
     // Compaction and the shared journal begin when an upgrade is finalized.
     let mut everything = before.membership().feature_level != after.membership().feature_level;
-    // Adopted topics keep their tombstones while there is a link (rule E15).
-    everything |= before.link().is_some() != after.link().is_some();
+    everything |= apps::may_change_logs(before, after);
     everything |= before.membership().switches != after.membership().switches;
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
-        match change {
-            Change::Tiering(TieringChange::FollowBackUpAll(id)) => _ = touched.insert(*id),
-            Change::Genesis { .. }
-            | Change::Proposed(_)
-            | Change::SetAcceptors { .. }
-            | Change::BrokerStarts(_)
-            | Change::Membership(_)
-            | Change::Security(_)
-            | Change::Tiering(_)
-            | Change::SetClientMetrics { .. }
-            | Change::SetGroupConfig { .. } => {}
-            Change::CreateTopic(topic) => {
-                touched.insert(topic.id);
-            }
-            Change::CreatePartitions(added) => {
-                touched.insert(added.id);
-            }
-            Change::DeleteTopic { id }
-            | Change::SetTopicConfig { id, .. }
-            | Change::SetTarget(TopicTargets { id, .. })
-            | Change::TargetDone(TargetReached { id, .. }) => {
-                touched.insert(*id);
-            }
-            Change::Adoption(change) => touched.extend(change.promoted()),
-            Change::SetBrokerConfig { .. } => everything = true,
-            Change::RegisterBroker(registered) => {
-                moved.extend(
-                    before
-                        .broker(registered.id)
-                        .filter(|known| known.directory != registered.directory)
-                        .map(|one| one.id),
-                );
-            }
+        touched.extend(change.touched_topics());
+        everything |= matches!(change, Change::SetBrokerConfig { .. });
+        if let Change::RegisterBroker(registered) = change
+            && before.broker(registered.id).is_some_and(|known| known.directory != registered.directory)
+        {
+            moved.insert(registered.id);
         }
     }
     if everything {
@@ -142,7 +114,7 @@ fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, ou
     let old = before.topic_by_id(id);
     let new = after.topic_by_id(id);
     let same = old.zip(new).is_none_or(|(old, new)| old.settings == new.settings)
-        && (new.is_none_or(|new| new.adopted.is_none()) || before.link().is_some() == after.link().is_some())
+        && new.is_none_or(|new| !apps::changes_logs_of(new, before, after))
         && before.membership().feature_level == after.membership().feature_level
         && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
         && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;
