@@ -149,7 +149,8 @@ impl Context<'_> {
     /// is already watched.
     ///
     /// The watch belongs to the connection and outlives this request. When it fires, whichever request is waiting gets
-    /// [`Advanced`](super::Event::Advanced). Returns `false` if the replica has refused a watch since the last fetch began.
+    /// [`Advanced`](super::Event::Advanced). Returns `false` if the replica has refused a watch since the last fetch
+    /// began.
     pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset, log_start: Option<Offset>) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;

@@ -303,7 +303,8 @@ impl Connection {
         }
     }
 
-    /// Logs a request that is not served. The protocol has no answer for it, so the client sees only a closed connection.
+    /// Logs a request that is not served. The protocol has no answer for it, so the client sees only a closed
+    /// connection.
     fn report_unserved(&self, header: &RequestHeader, known: Option<&Api>) -> CloseReason {
         let Ok(api) = ApiKey::try_from(header.api_key) else { return "the API key is not served" };
         let served = known.map_or_else(|| "none".to_owned(), |api| format!("{} to {}", api.min, api.max));
