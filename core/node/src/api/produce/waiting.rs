@@ -150,10 +150,10 @@ impl PendingProduce {
         }
     }
 
-    fn validated(&mut self, cx: &mut Context<'_>, (append, result): Decided<Append>) {
-        match result {
-            Ok(batches) => self.verify(cx, CheckedBatch { append, batches }),
-            Err(refusal) => self.refuse(cx, append, refusal),
+    fn validated(&mut self, cx: &mut Context<'_>, decided: Decided<Append>) {
+        match decided {
+            (append, Ok(batches)) => self.verify(cx, CheckedBatch { append, batches }),
+            (append, Err(refusal)) => self.refuse(cx, append, refusal),
         }
     }
 
