@@ -83,7 +83,7 @@ impl ValidBatches {
         if codec == Codec::Zstd && !limits.allow_zstd {
             return Err(BatchError::CodecNotAllowed);
         }
-        let target = limits.compression.filter(|_| !header.is_control()).unwrap_or(codec);
+        let target = if header.is_control() { codec } else { limits.compression.unwrap_or(codec) };
         let stamped = limits.timestamp_type == TimestampType::LogAppendTime;
         let mut payload = records.slice(HEADER_LEN..);
         let mut keyed = None;
@@ -165,7 +165,7 @@ impl ValidBatches {
     #[must_use]
     pub fn added_memory(&self) -> usize {
         let is_unpacked = self.is_rewritten || self.header.codec() != Some(Codec::None);
-        let plain = self.keyed().filter(|_| is_unpacked).map_or(0, KeyedBatch::size);
+        let plain = if is_unpacked { self.keyed().map_or(0, KeyedBatch::size) } else { 0 };
         plain + if self.is_rewritten { self.size() } else { 0 }
     }
 

@@ -94,7 +94,7 @@ pub struct PointStatus {
 impl PointStatus {
     /// Notes whether this broker takes the scheduled points.
     pub fn follow_schedule(&mut self, is_scheduled: bool, now: Instant) {
-        self.since = self.since.or(Some((now, Duration::ZERO))).filter(|_| is_scheduled);
+        self.since = if is_scheduled { self.since.or(Some((now, Duration::ZERO))) } else { None };
         self.exists &= is_scheduled;
         self.is_unknown &= is_scheduled;
         self.incomplete.take_if(|_| !is_scheduled);

@@ -44,7 +44,10 @@ impl Block {
 /// Returns the first of `blocks` that `bytes` do not match. Bytes that are left over count against the last.
 pub(crate) fn first_corrupt<'a>(blocks: &'a [Block], mut bytes: &[u8]) -> Option<&'a Block> {
     let differs = |block: &&Block| !bytes.split_off(..block.len as usize).is_some_and(|own| block.matches(own));
-    blocks.iter().find(differs).or_else(|| blocks.last().filter(|_| !bytes.is_empty()))
+    if let Some(block) = blocks.iter().find(differs) {
+        return Some(block);
+    }
+    if bytes.is_empty() { None } else { blocks.last() }
 }
 
 /// Checks that `bytes` are exactly `blocks`.

@@ -45,7 +45,9 @@ pub(super) fn check_fields(header: &BatchHeader, limits: &BatchLimits) -> Result
         return Err(BatchError::TimestampType);
     }
     // Compaction would trust the producer's horizon, and remove the batch's tombstones before consumers have read them.
-    if let Some(horizon) = header.delete_horizon().filter(|_| limits.require_key) {
+    if limits.require_key
+        && let Some(horizon) = header.delete_horizon()
+    {
         return field("delete horizon", horizon, "in a compacted topic only the broker may set it");
     }
     if limits.allow_control {

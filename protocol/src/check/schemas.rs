@@ -21,7 +21,10 @@ impl NamedSchemas {
         let mut listed = 0;
         for (at, record) in (0..).zip(std::iter::from_fn(|| RawRecord::take(&mut records).ok())) {
             for (part, bytes) in [(Part::Key, record.key), (Part::Value, record.value)] {
-                let Some(bytes) = bytes.filter(|_| parts[part as usize]) else { continue };
+                if !parts[part as usize] {
+                    continue;
+                }
+                let Some(bytes) = bytes else { continue };
                 let headers = record.headers().into_iter().flatten().map_while(Result::ok);
                 let id = part.framed(bytes, headers.map(|(name, value)| (name.unwrap_or_default(), value)));
                 let indexes = named.0.entry((part, id.map(|framed| framed.id))).or_default();

@@ -101,7 +101,7 @@ impl Unformatted {
     /// seeds of two clusters would join the faster one, instead of reporting the mistake.
     pub(super) fn discovery(&self) -> DiscoveryRequest {
         let cluster = self.cluster().ok().flatten().filter(|member| Some(member.founder) == self.options.names);
-        let cluster = cluster.filter(|_| self.seeds.have_all_results());
+        let cluster = if self.seeds.have_all_results() { cluster } else { None };
         let join = |member: &BoundAnswer| Purpose::Join { cluster_id: member.cluster_id.clone(), id: self.options.id };
         let purpose = cluster.map_or(Purpose::Ask, join);
         DiscoveryRequest { directory: self.options.directory, address: self.options.address.clone(), purpose }

@@ -58,7 +58,10 @@ impl Balance {
     /// If a balance check is due, requests leadership of the partitions where this broker is the preferred leader and
     /// has been in sync long enough.
     pub(super) fn rebalance(&mut self, now: Instant, directory: &Directory, out: &mut Vec<LeadersEffect>) {
-        let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
+        if now < self.next {
+            return;
+        }
+        let Some(delay) = self.delay else { return };
         self.next = Instant::NEVER;
         let image = directory.image();
         if is_drained(directory, &image, self.me) {

@@ -234,7 +234,8 @@ impl Execution {
                 let all_wait = first.is_some() && advancing.is_none();
                 self.removals_wait = all_wait.then(|| self.removals_wait.unwrap_or(context.now));
                 let patience = context.settings.avoid_timeout;
-                advancing.or(first).filter(|_| self.removals_wait.is_none_or(|at| context.now < at.after(patience)))
+                let has_waited_enough = self.removals_wait.is_some_and(|at| at.after(patience) <= context.now);
+                if has_waited_enough { None } else { advancing.or(first) }
             }
             OperationKind::Decommission { .. } | OperationKind::Replace { .. } => {
                 removals.find(|other| matches!(other.kind, OperationKind::Heal { .. }) && advances(other))

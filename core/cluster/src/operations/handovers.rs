@@ -75,7 +75,9 @@ impl Handovers {
         while self.asked.len() < MAX_HANDOVERS
             && let Some(partition) = self.untried.pop_front()
         {
-            if let Some(to) = self.successor(context, partition).filter(|_| !self.asked.contains_key(&partition)) {
+            if !self.asked.contains_key(&partition)
+                && let Some(to) = self.successor(context, partition)
+            {
                 self.asked.insert(partition, context.now.after(context.settings.interval));
                 out.push(OperationsEffect::Transfer { partition, to });
             }
@@ -90,7 +92,8 @@ impl Handovers {
                 .is_some_and(|(_, known)| known.target_replicas().iter().any(|id| *id != context.me))
         };
         let left: Vec<TopicPartition> = self.led.iter().copied().filter(has_others).collect();
-        let stuck = left.first().filter(|_| left.iter().all(|partition| self.successor(context, *partition).is_none()));
+        let has_successor = left.iter().any(|partition| self.successor(context, *partition).is_some());
+        let stuck = if has_successor { None } else { left.first() };
         let waits_for = stuck.map(|partition| {
             let name = context.name(*partition);
             format!("Partition {name} has no other in-sync replica on a broker that is neither drained nor leaving.")

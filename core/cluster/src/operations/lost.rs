@@ -84,9 +84,10 @@ impl LostBrokers {
         from: BrokerId,
         brokers: &[(BrokerId, Duration)],
     ) {
-        let Some(timeout) = context.settings.lost_timeout.filter(|_| context.image.broker(from).is_some()) else {
+        if context.image.broker(from).is_none() {
             return;
-        };
+        }
+        let Some(timeout) = context.settings.lost_timeout else { return };
         let missed = brokers.iter().filter(|(id, time)| *time >= timeout && self.absent.contains_key(id));
         self.reports.insert(from, (context.now, missed.map(|(id, _)| *id).collect()));
     }

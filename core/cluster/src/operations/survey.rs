@@ -175,9 +175,16 @@ impl Survey {
         if page.is_empty() {
             // The pass is complete. Skip the second pass if all logs are empty, since there is no write rate to
             // measure.
-            match walk.repeat_at.take().filter(|_| self.samples.values().any(|sample| sample.load.bytes > 0)) {
-                Some(at) => (walk.next, walk.until) = ((0, 0), at),
-                None => (self.walk, self.fresh_until) = (None, context.now.after(CACHE_TTL)),
+            let has_bytes = self.samples.values().any(|sample| sample.load.bytes > 0);
+            match walk.repeat_at.take() {
+                Some(at) if has_bytes => {
+                    walk.next = (0, 0);
+                    walk.until = at;
+                }
+                Some(_) | None => {
+                    self.walk = None;
+                    self.fresh_until = context.now.after(CACHE_TTL);
+                }
             }
             return;
         }
@@ -218,7 +225,10 @@ impl Survey {
         if token == MOVING_TOKEN {
             return self.replicas.extend(sizes.map(|size| ((size.partition, from), size.tail())));
         }
-        let Some(walk) = self.walk.as_mut().filter(|_| token == self.token) else { return };
+        if token != self.token {
+            return;
+        }
+        let Some(walk) = &mut self.walk else { return };
         if walk.awaited.remove(&from) && walk.awaited.is_empty() {
             walk.until = context.now;
         }

@@ -149,7 +149,10 @@ impl Sessions {
     }
 
     fn wal_heartbeat(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
-        let Some(start) = self.local.starts.last().filter(|_| self.wal_heartbeat_deadline() <= now) else { return };
+        if now < self.wal_heartbeat_deadline() {
+            return;
+        }
+        let Some(start) = self.local.starts.last() else { return };
         let key = ReplicaKey { broker: self.local.broker, directory: self.local.directory };
         let own = self
             .wal_heartbeats

@@ -40,7 +40,9 @@ impl CertifiedName {
     #[must_use]
     pub fn among<'a>(uris: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut names = uris.into_iter().filter_map(Self::parse);
-        names.next().filter(|_| names.next().is_none())
+        let first = names.next()?;
+        let is_only_one = names.next().is_none();
+        is_only_one.then_some(first)
     }
 
     fn parse(uri: &str) -> Option<Self> {

@@ -190,7 +190,7 @@ impl ClusterClock {
             (Some(_), None) => tracing::info!("this broker no longer holds deletions back"),
             _ => {}
         }
-        let confirmed = state.confirmed.filter(|_| doubt == 0);
+        let confirmed = if doubt == 0 { state.confirmed } else { None };
         self.plain.store(confirmed.unwrap_or(i64::MIN), Relaxed);
         // A stamp that is too early would expire as soon as the dispute ends, so the later clock stamps.
         let later = state.rival.filter(|rival| state.confirmed.is_none() && *rival > own);
@@ -201,7 +201,10 @@ impl ClusterClock {
     /// The cluster's time, if another broker has confirmed it.
     pub(super) fn confirmed(&self, now: Instant) -> Option<Timestamp> {
         let state = self.state.lock();
-        state.confirmed.filter(|_| !state.is_alone).map(|confirmed| confirmed.saturating_sub(origin(now, 0)))
+        if state.is_alone {
+            return None;
+        }
+        state.confirmed.map(|confirmed| confirmed.saturating_sub(origin(now, 0)))
     }
 
     /// Derives the cluster's time from this machine's clock and those of the `peers`.

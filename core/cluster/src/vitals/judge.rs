@@ -110,7 +110,9 @@ impl Judge {
             Some(symptom) => MAX_SCORE.min(self.score + weight(symptom)),
             None => self.score.saturating_sub(FULL_WEIGHT),
         };
-        if let Some(symptom) = symptom.filter(|_| self.score >= DEGRADED_SCORE) {
+        if self.score >= DEGRADED_SCORE
+            && let Some(symptom) = symptom
+        {
             if self.verdict.is_none() {
                 self.relapses = if now < self.remembered_until { MAX_RELAPSES.min(self.relapses + 1) } else { 0 };
             }

@@ -169,14 +169,15 @@ impl Monitor {
 
     pub(crate) fn flush_ended(&mut self, now: Instant, is_durable: bool) {
         self.note_step(now);
-        self.last_flush = self.flush_began.take().filter(|_| is_durable).map(|began| now.since(began));
+        let duration = self.flush_began.take().map(|began| now.since(began));
+        self.last_flush = if is_durable { duration } else { None };
     }
 
     /// The link to `process`. Only the distance outlasts a restart of the peer, or a slow link would pass for one.
     fn link(&mut self, now: Instant, process: ReplicaInstance) -> &mut Link {
         let link = self.links.entry(process.key.broker).or_insert_with(|| Link::new(now, process));
         if link.process != process {
-            let distance = link.distance.filter(|_| link.process.key == process.key);
+            let distance = if link.process.key == process.key { link.distance } else { None };
             *link = Link::new(now, process);
             link.distance = distance;
         }
@@ -296,7 +297,7 @@ impl Monitor {
         let may_be_fault = is_unjudged || degraded.iter().any(|one| one.symptom.cause() == "link");
         // One peer alone may have restarted behind slow links, and taken them for distances.
         let of_peers = self.links.values().map(|link| link.report(now).map_or(0, |report| report.nearest));
-        let among_peers = of_peers.min().filter(|_| distances.len() > 1).unwrap_or(0);
+        let among_peers = if distances.len() > 1 { of_peers.min().unwrap_or(0) } else { 0 };
         for (id, link) in &mut self.links {
             let nearest = distances.iter().find(|(_, other)| other != id).map_or(0, |(distance, _)| *distance);
             link.follow_route(now, may_be_fault, nearest.max(among_peers));

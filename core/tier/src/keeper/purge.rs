@@ -81,7 +81,8 @@ impl Purges {
             if pass.calls > 0 {
                 return Instant::NEVER;
             }
-            if let Some(pass) = self.pass.take().filter(|_| is_wanted) {
+            let pass = self.pass.take();
+            if is_wanted && let Some(pass) = pass {
                 self.finish(context, pass, out);
             }
         }

@@ -174,7 +174,11 @@ impl Cache {
         let consumer = slot.consumer;
         self.is_owner_blocked = lacks_room;
         if lacks_room || !self.make_room(now, part.size()) {
-            drop(self.shares.account(consumer).filter(|_| self.blocked_since.is_none()).map(Account::refuse));
+            if let Some(account) = self.shares.account(consumer)
+                && self.blocked_since.is_none()
+            {
+                account.refuse();
+            }
             if now.since(*self.blocked_since.get_or_insert(now)) >= STARVED {
                 self.blocked_since = None;
                 self.pause(now, &part);

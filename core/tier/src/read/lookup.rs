@@ -53,7 +53,9 @@ impl Cache {
             }
             self.keep(now, part.id, Duration::ZERO);
             let first = *from;
-            while let Some(child) = loaded.child(*from, 0, 0).filter(|_| *from < log.offsets.end) {
+            while *from < log.offsets.end
+                && let Some(child) = loaded.child(*from, 0, 0)
+            {
                 match (skips(&child), *from == first) {
                     (true, _) => *from = child.id.end,
                     (false, true) => {

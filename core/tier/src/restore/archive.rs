@@ -163,7 +163,10 @@ impl Archive<'_> {
             let inside = objects.iter().filter_map(|object| object.path.strip_prefix(folder));
             names.extend(inside.filter_map(|rest| rest.split_inclusive('/').next()).map(str::to_owned));
             names.dedup();
-            let Some(last) = objects.last().filter(|_| has_more) else { return Ok(names) };
+            if !has_more {
+                return Ok(names);
+            }
+            let Some(last) = objects.last() else { return Ok(names) };
             let past = names.last().filter(|name| name.ends_with('/')).map(|name| format!("{folder}{name}z"));
             after = past.max(Some(last.path.clone()));
         }

@@ -75,7 +75,8 @@ impl Archive<'_> {
         let mut last_footer: Option<Footer> = None;
         for entry in &survey.entries {
             // Compaction removes aborted transactions from the lists.
-            let before = last_footer.take().filter(|_| entry.base > survey.manifest.compared);
+            let footer = last_footer.take();
+            let before = if entry.base > survey.manifest.compared { footer } else { None };
             let path = partition_path.data(entry.name);
             let stated = entry.snapshot().end;
             match sizes.get(&path) {

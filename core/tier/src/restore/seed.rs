@@ -185,7 +185,7 @@ impl Seed {
         let partition_path = PartitionPath::new(&source.path, self.partition.partition);
         if let Response::Page { objects, has_more } = response {
             found.extend(names(objects));
-            if let Some(last) = objects.last().filter(|_| *has_more) {
+            if *has_more && let Some(last) = objects.last() {
                 let request = Request::List { folder: partition_path.manifests(), after: Some(last.path.clone()) };
                 return Ok(self.ask(request, Step::Search(found)));
             }

@@ -64,7 +64,8 @@ impl Slice {
             let base = |entry: &Entry| entry.base.max(self.offsets.start);
             let seam =
                 (0..=at).rev().find_map(|at| Some((at, others.binary_search_by_key(&base(&entries[at]), base).ok()?)));
-            if let Some((kept, from)) = seam.filter(|_| self.is_same_in(&manifest, &later))
+            if let Some((kept, from)) = seam
+                && self.is_same_in(&manifest, &later)
                 && first_lost(store, place, &others[from..], &sizes).await?.is_none()
             {
                 entries = [&entries[..kept], &others[from..]].concat();

@@ -82,7 +82,9 @@ impl Checks {
             self.recheck_at = now.after(self.backoff.pause());
             return Some(());
         }
-        if let Some((path, _)) = check.lost.as_ref().filter(|_| self.lost.is_none()) {
+        if self.lost.is_none()
+            && let Some((path, _)) = &check.lost
+        {
             tracing::error!(
                 path,
                 "the store has lost an object, which earlier restore points need; its records are uploaded again if the disk has them"

@@ -149,7 +149,7 @@ impl CallSequence {
         let what = format!("list {folder}");
         let response = self.call(Lane::Control, what, || Request::List { folder, after: after.clone() })??;
         let Response::Page { objects, has_more } = response else { return None };
-        *after = objects.last().filter(|_| has_more).map(|last| last.path.clone());
+        *after = if has_more { objects.last().map(|last| last.path.clone()) } else { None };
         Some(objects)
     }
 

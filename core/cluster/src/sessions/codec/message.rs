@@ -35,7 +35,9 @@ impl PeerMessage {
     /// from such a broker begins again instead of resuming, and its epochs have no nonces. A leader streams
     /// only to a follower that asks for it.
     pub(crate) fn limit_to(&mut self, protocol: u16) {
-        if let Some(stream) = stream_of(&mut self.message).filter(|_| protocol < 5) {
+        if protocol < 5
+            && let Some(stream) = stream_of(&mut self.message)
+        {
             *stream = 0;
         }
         match &mut self.message {
@@ -135,7 +137,10 @@ fn read_message(from: &mut Reader<'_, PeerFormat>) -> Result<PeerMessage, FieldE
         kind => return Err(FieldError::Kind("a message", kind)),
     };
     if let Some((_, number)) = stream {
-        *stream_of(&mut message).filter(|_| number != 0).ok_or(FieldError::Invalid("stream"))? = number;
+        match stream_of(&mut message) {
+            Some(stream) if number != 0 => *stream = number,
+            _ => return Err(FieldError::Invalid("stream")),
+        }
     }
     let records = from.when::<Bytes>(ends_with_records(&message), "records")?.map_or_else(Frame::new, Frame::from);
     Ok(PeerMessage { partition, to, message, records })

@@ -21,7 +21,10 @@ impl Peer {
                 return;
             }
             let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
-            let Some(connection) = link.open().filter(|_| link.unwritten < self.settings.window) else { return };
+            if link.unwritten >= self.settings.window {
+                return;
+            }
+            let Some(connection) = link.open() else { return };
             if let Some(frame) = link.queue.pop_subsystem_message() {
                 self.write(channel, connection, Frame::from(frame), out);
                 continue;

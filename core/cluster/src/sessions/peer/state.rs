@@ -200,7 +200,10 @@ impl Peer {
 
     /// The peer's directory and incarnation, while a session is up.
     pub(crate) fn session(&self) -> Option<ReplicaInstance> {
-        self.remote.filter(|_| self.up).map(|remote| self.replica(remote))
+        if !self.up {
+            return None;
+        }
+        self.remote.map(|remote| self.replica(remote))
     }
 
     /// Whether this broker opens the connections to the peer. Of two brokers, the one with the smaller id dials.
@@ -296,7 +299,8 @@ impl Peer {
             }
             return;
         }
-        let Some(link) = self.links.first_mut().filter(|_| may_send) else {
+        let link = if may_send { self.links.first_mut() } else { None };
+        let Some(link) = link else {
             self.counters.dropped += 1;
             return;
         };
@@ -317,7 +321,7 @@ impl Peer {
     pub(crate) fn send_vitals(&mut self, now: Instant, body: Bytes, tick: Option<u64>, out: &mut Output<'_>) {
         let channel = tick.map_or(CONTROL, |tick| 1 + u8::try_from(tick % u64::from(self.channels())).unwrap_or(0));
         let frame = SubsystemMessage { subsystem: Subsystem::Vitals, body }.frame();
-        let link = self.links.get_mut(usize::from(channel)).filter(|_| self.up);
+        let link = if self.up { self.links.get_mut(usize::from(channel)) } else { None };
         // Vitals may be lost, so a full queue needs no reset.
         if link.is_some_and(|link| link.queue.push_subsystem_message(frame, &self.settings).is_ok()) {
             self.write_queued(now, channel, out);
