@@ -175,7 +175,10 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
 
 /// Like [`private_key`], but decrypts PKCS#8 with AES. A key with an older cipher gets the command that converts it.
 pub(crate) fn private_key_with(pem: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, PemError> {
-    let Some((scheme, encrypted)) = encrypted_parts(pem).filter(|_| !password.expose().is_empty()) else {
+    if password.expose().is_empty() {
+        return private_key(pem);
+    }
+    let Some((scheme, encrypted)) = encrypted_parts(pem) else {
         return private_key(pem);
     };
     // A wrong password sometimes leaves valid padding.

@@ -147,7 +147,7 @@ impl Shared {
                 front.leaving.push(tell);
             });
             let has_left = tokio::time::timeout_at(deadline, left).await.is_ok();
-            let results = results.try_recv().ok().filter(|_| has_left);
+            let results = if has_left { results.try_recv().ok() } else { None };
             if closes {
                 host.with(|front, now| front.core.close(now));
                 host.shut();

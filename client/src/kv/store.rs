@@ -124,7 +124,9 @@ impl Store {
     pub async fn list(&self, prefix: impl Into<Bytes>) -> Result<Page> {
         let prefix = prefix.into();
         let mut all = self.read(Query::prefix(prefix.clone(), None, u32::MAX)).await?;
-        while let Some(last) = all.entries.last().filter(|_| all.has_more) {
+        while all.has_more
+            && let Some(last) = all.entries.last()
+        {
             let page = self.read(Query::prefix(prefix.clone(), Some(&last.key), u32::MAX)).await?;
             all.has_more = page.has_more;
             all.entries.extend(page.entries);

@@ -33,7 +33,7 @@ pub fn decode(bytes: &[u8], latin: impl Fn(&str) -> bool) -> Result<String, Erro
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+    if rest.is_empty() { String::from_utf16(&units).ok() } else { None }
 }
 
 #[cfg(test)]

@@ -123,7 +123,10 @@ fn user_and_password(properties: &Properties) -> Result<(String, Secret)> {
         (None, Some(text)) => {
             // The module's class is ignored, because `sasl.mechanism` already says the same.
             let modules = jaas::parse(text).unwrap_or_default();
-            let option = |name: &str| modules.first().filter(|_| modules.len() == 1)?.options.get(name).cloned();
+            let option = |name: &str| match modules.as_slice() {
+                [module] => module.options.get(name).cloned(),
+                _ => None,
+            };
             let found = option("username").map(|user| user.expose().clone()).zip(option("password"));
             let form = r#"must have the form: LoginModule required username="NAME" password="PASSWORD";"#;
             found.ok_or_else(|| properties.invalid(JAAS, form))

@@ -74,7 +74,10 @@ pub(crate) fn is_charged_to_client(pools: [&Pool; 2], named: &Owner, client: &Ow
 
 /// The owner of a name that is `charged` to somebody. Only a user's ACL moves it.
 pub(crate) fn current_owner(named: Owner, charged: Option<&Owner>) -> Owner {
-    charged.filter(|_| matches!(named, Owner::Prefix(_))).cloned().unwrap_or(named)
+    match (&named, charged) {
+        (Owner::Prefix(_), Some(charged)) => charged.clone(),
+        _ => named,
+    }
 }
 
 /// Frees the node that a map keeps after its last entry is removed.

@@ -149,7 +149,7 @@ impl<'a> Translation<'a> {
     fn escaped_character(&mut self) -> Outcome<Option<char>> {
         let before = self.rest;
         let number = |digits: &str, radix| {
-            let number = u32::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'));
+            let number = if digits.starts_with('+') { None } else { u32::from_str_radix(digits, radix).ok() };
             number.and_then(char::from_u32).map(Some).ok_or("found an escape that is not the number of a character")
         };
         Ok(Some(match self.next().ok_or("the pattern ends with a backslash")? {

@@ -403,7 +403,9 @@ impl Cluster {
             self.close(now, id, &error);
             if is_ready && let Some(link) = self.links.get_mut(&key) {
                 // If the connection was closed only for being idle, clear the link's error: the broker has not failed.
-                link.error = link.error.take().filter(|_| what != "idle");
+                if what == "idle" {
+                    link.error = None;
+                }
             }
         }
         let mut late: Vec<(RequestId, ClientError)> = Vec::new();

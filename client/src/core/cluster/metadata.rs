@@ -317,8 +317,8 @@ impl Metadata {
         if error != ErrorCode::None {
             self.needed |= crate::error::code_is_retriable(error);
             // After a retriable error other than "unknown topic", keep the cached topic and its leaders.
-            let topic =
-                known.filter(|_| crate::error::code_is_retriable(error) && error != ErrorCode::UnknownTopicOrPartition);
+            let is_transient = crate::error::code_is_retriable(error) && error != ErrorCode::UnknownTopicOrPartition;
+            let topic = if is_transient { known } else { None };
             let topic = topic.unwrap_or(Topic { id: Uuid::nil(), internal: false, error, partitions: Vec::new() });
             self.topics.insert(Arc::clone(name), topic);
             return;

@@ -213,7 +213,11 @@ impl Cluster {
     pub(crate) fn coordinator_error(&self) -> Option<ClientError> {
         let mut keys = self.links.keys().copied().filter(|key| matches!(key, LinkKey::Group(_)));
         let is_connected = keys.clone().any(|key| self.is_connected(key));
-        self.coordinators.any_refusal().or_else(|| keys.find_map(|key| self.link_error(key)).filter(|_| !is_connected))
+        let refusal = self.coordinators.any_refusal();
+        if is_connected {
+            return refusal;
+        }
+        refusal.or_else(|| keys.find_map(|key| self.link_error(key)))
     }
 
     fn is_connected(&self, key: LinkKey) -> bool {
@@ -223,7 +227,10 @@ impl Cluster {
 
     /// Returns an error if the link's last connection has failed, or if its connection is not ready yet.
     fn link_error(&self, key: LinkKey) -> Option<ClientError> {
-        let link = self.links.get(&key).filter(|_| !self.is_connected(key))?;
+        if self.is_connected(key) {
+            return None;
+        }
+        let link = self.links.get(&key)?;
         match &link.error {
             Some(error @ (ClientError::OtherCluster { .. } | ClientError::Security { .. })) => Some(error.clone()),
             // A request has timed out on a working connection, so the address is not at fault.

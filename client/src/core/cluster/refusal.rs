@@ -46,7 +46,10 @@ impl Refusals {
 impl Cluster {
     /// Returns the refusal that keeps the client away from all brokers, if there is one.
     pub(crate) fn refusal(&self) -> Option<&ClientError> {
-        self.refusals.last.as_ref().filter(|_| self.refusals.is_general).map(|(_, error)| error)
+        if !self.refusals.is_general {
+            return None;
+        }
+        self.refusals.last.as_ref().map(|(_, error)| error)
     }
 
     /// Returns the refusals since the last call. The caller fails the work that waits for those brokers.

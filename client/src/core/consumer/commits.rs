@@ -171,8 +171,10 @@ impl ConsumerCore {
 
     /// Returns the generation to send with a commit, or -1 for a consumer with manually assigned partitions.
     fn commit_generation(&self) -> i32 {
-        let member = matches!(self.selection, Selection::Topics(_));
-        self.group.as_ref().filter(|_| member).map_or(-1, |group| group.generation)
+        match (&self.selection, &self.group) {
+            (Selection::Topics(_), Some(group)) => group.generation,
+            _ => -1,
+        }
     }
 
     /// Sends the next commit if none is in flight.
@@ -233,7 +235,10 @@ impl ConsumerCore {
     }
 
     fn is_deleted(&self, partition: &TopicPartition, id: Uuid) -> bool {
-        let topic = self.cluster.metadata.topics.get(&partition.topic).filter(|_| !id.is_nil());
+        if id.is_nil() {
+            return false;
+        }
+        let topic = self.cluster.metadata.topics.get(&partition.topic);
         topic.is_some_and(|it| it.error == ErrorCode::UnknownTopicOrPartition || (!it.id.is_nil() && it.id != id))
     }
 

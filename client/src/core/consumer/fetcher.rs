@@ -152,7 +152,7 @@ impl ConsumerCore {
         let forgotten: Vec<&Entry> = changes.forgotten.iter().filter_map(|slot| self.readers.at(*slot)).collect();
         let forgotten = forgotten.chunk_by(|one, next| one.partition.topic == next.partition.topic);
         // Without a rack, the leader answers the fetch itself and recommends no follower.
-        let rack = self.config.client_rack.as_deref().filter(|_| session.at_leader_until <= now);
+        let rack = if now < session.at_leader_until { None } else { self.config.client_rack.as_deref() };
         let wait = session.wait(now, self.config.fetch_max_wait);
         let request = FetchRequest::default()
             .with_replica_id((-1).into())

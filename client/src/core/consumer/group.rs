@@ -343,13 +343,19 @@ impl ConsumerCore {
     /// Ends the wait for unfinished records. It outlasts its limit while the application does not poll, since a
     /// handler that takes one record at a time is then still at work.
     fn finish_draining(&mut self, now: Instant) {
-        let Some(group) = self.group.as_mut().filter(|_| !self.is_stopping) else { return };
+        if self.is_stopping {
+            return;
+        }
+        let Some(group) = &mut self.group else { return };
         let Phase::Draining(until, ..) = group.phase else { return };
         if !group.polling || (self.readers.is_draining() && group.last_poll.is_none_or(|at| at < until)) {
             self.changed |= until <= now;
         } else if let Phase::Draining(_, partitions, then) = std::mem::replace(&mut group.phase, Phase::Stable) {
             for (partition, reader) in self.readers.iter().filter(|(_, reader)| reader.is_closing) {
-                let Some((offset, _)) = reader.receipts.first().filter(|_| reader.receipts.has_unfinished()) else {
+                if !reader.receipts.has_unfinished() {
+                    continue;
+                }
+                let Some((offset, _)) = reader.receipts.first() else {
                     continue;
                 };
                 tracing::warn!(%partition, offset, "the drain timeout has ended: a new owner repeats this record");

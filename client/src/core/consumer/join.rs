@@ -167,7 +167,7 @@ impl ConsumerCore {
         if response.leader != response.member_id {
             return self.send_sync(now, &Assignment::new());
         }
-        let assignor = assignor::by_name(&group.protocol).filter(|_| !response.skip_assignment);
+        let assignor = if response.skip_assignment { None } else { assignor::by_name(&group.protocol) };
         if assignor.is_none() && !response.skip_assignment {
             let error = ClientError::protocol("JoinGroup", format!("unknown assignor {}", group.protocol));
             return self.join_failed(now, &error);

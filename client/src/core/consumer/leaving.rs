@@ -45,7 +45,10 @@ impl ConsumerCore {
         if let Some(lost) = self.take_lost() {
             return Some(lost);
         }
-        let group = self.group.as_ref().filter(|_| matches!(self.selection, Selection::Topics(_)))?;
+        if !matches!(self.selection, Selection::Topics(_)) {
+            return None;
+        }
+        let group = self.group.as_ref()?;
         let mut partitions = self.assignment();
         if let Phase::Assigning(added) = &group.phase {
             let added: BTreeSet<_> = added.iter().collect();

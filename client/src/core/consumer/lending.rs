@@ -137,7 +137,10 @@ impl ConsumerCore {
         let is_drain_over = self.withholds_records();
         let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return false };
         // A rewind, or the deletion of the topic, has voided the receipt.
-        let Some(window) = scheduler.window(*id).filter(|_| reader.receipts.lent.is_some()) else { return false };
+        if reader.receipts.lent.is_none() {
+            return false;
+        }
+        let Some(window) = scheduler.window(*id) else { return false };
         let first = window.first().map(position_of);
         let has_gone_back = window.last().is_some_and(|last| reader.position <= last.offset);
         // A full window waits until a quarter is free, so that it is filled in batches.
@@ -154,7 +157,7 @@ impl ConsumerCore {
             scheduler.close(*id);
         }
         let ends = ends || has_gone_back || (reader.is_closing && is_drain_over) || scheduler.is_over(*id);
-        reader.receipts.lend_from(first.filter(|_| !ends));
+        reader.receipts.lend_from(if ends { None } else { first });
         let mut is_dirty = (ends || has_room) && std::mem::take(&mut reader.receipts.is_window_full);
         if let Some(first) = first.filter(|first| ends && first.0 < reader.position) {
             (reader.position, reader.leader_epoch) = first;

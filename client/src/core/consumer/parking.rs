@@ -156,7 +156,7 @@ impl ConsumerCore {
             (None, Some(found), _) => reader.start_at(found.offset, found.leader_epoch),
             (None, None, Some(offset)) => reader.start_at(offset, -1),
             (None, None, None) => {
-                let left = reader.left.filter(|_| would_skip);
+                let left = if would_skip { reader.left } else { None };
                 reader.begin(reset_stage(self.config.offset_reset, partition));
                 reader.left = left;
             }

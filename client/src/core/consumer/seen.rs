@@ -41,7 +41,10 @@ impl TopicsSeen {
     /// Records the current partition count of each of `topics` that has no recorded count yet.
     pub(super) fn look(&mut self, topics: impl IntoIterator<Item = Arc<str>>, metadata: &Metadata) {
         for topic in topics {
-            let Some(known) = metadata.topics.get(&topic).filter(|_| !self.0.contains_key(&topic)) else { continue };
+            if self.0.contains_key(&topic) {
+                continue;
+            }
+            let Some(known) = metadata.topics.get(&topic) else { continue };
             let count = match known.error {
                 ErrorCode::None => known.partitions.len(),
                 // The topic does not exist yet, or is being created. Record 0 partitions. Every partition then counts

@@ -192,8 +192,11 @@ impl StoreCore {
 
     /// The time to close the connection of an attempt at a former leader. One that is alive responds before then.
     fn overdue_at(&self, call: &Call, leader: Option<(i32, LeaderEpoch)>) -> Instant {
-        let stranded = call.attempt.filter(|_| leader.is_some_and(|(broker, _)| broker != call.leader.0));
-        stranded.map_or(Instant::NEVER, |attempt| attempt.sent.after(self.cluster.config.silence_timeout))
+        let has_other_leader = leader.is_some_and(|(broker, _)| broker != call.leader.0);
+        if !has_other_leader {
+            return Instant::NEVER;
+        }
+        call.attempt.map_or(Instant::NEVER, |attempt| attempt.sent.after(self.cluster.config.silence_timeout))
     }
 
     fn expire(&mut self, now: Instant) {

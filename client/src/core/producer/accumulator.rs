@@ -204,7 +204,10 @@ impl Accumulator {
         let Some(TopicQueues { partitions, sticky, .. }) = self.topics.get_mut(queue_index) else { return Ok(0) };
         let queue_of = |at: usize| {
             topic.partitions.get(at).filter(|partition| partition.leader >= 0)?;
-            Some(partitions.get(at).filter(|_| config.adaptive_partitioning).map_or(0, |queue| queue.waiting.len()))
+            if !config.adaptive_partitioning {
+                return Some(0);
+            }
+            Some(partitions.get(at).map_or(0, |queue| queue.waiting.len()))
         };
         Ok(i32::try_from(sticky.choose(random, config.batch_size, count, queue_of)).unwrap_or(0))
     }

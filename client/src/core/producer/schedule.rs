@@ -93,7 +93,8 @@ impl ProducerCore {
         }
         let is_due = self.is_due(now, queue);
         let expiry = queue.oldest().map(|oldest| oldest.after(self.config.delivery_timeout));
-        let linger = queue.waiting.front().filter(|_| !is_due).map(|head| head.created.after(self.config.linger));
+        let linger =
+            if is_due { None } else { queue.waiting.front().map(|head| head.created.after(self.config.linger)) };
         // A batch whose time has passed waits for a connection, a response or metadata.
         let timer = [expiry, linger, Some(queue.retry_at)].into_iter().flatten().filter(|at| *at > now).min();
         let mut ready = None;

@@ -308,7 +308,9 @@ impl ProducerCore {
 
     /// Reports that a batch has failed. The caller has already updated its queue.
     pub(super) fn give_up(&mut self, batch: Batch, mut error: ClientError) {
-        if let Some(transactions) = self.transactions.as_mut().filter(|_| self.fatal.is_none()) {
+        if self.fatal.is_none()
+            && let Some(transactions) = &mut self.transactions
+        {
             error = transactions.part_failed(error, batch.attempts > 0);
         }
         let error = ClientError::NotDelivered { cause: Box::new(error), possibly_written: batch.possibly_written };

@@ -82,7 +82,9 @@ impl<T: Item> Scheduler<T> {
             self.change(task.window, |window| window.ready.push(Reverse(task.number)));
         }
         for (id, since) in &self.closing {
-            if let Some(window) = self.windows.get_mut(id).filter(|_| since.after(self.drain_timeout / 2) <= now) {
+            if since.after(self.drain_timeout / 2) <= now
+                && let Some(window) = self.windows.get_mut(id)
+            {
                 window.limit = 0;
             }
         }

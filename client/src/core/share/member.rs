@@ -117,7 +117,8 @@ impl ShareCore {
     /// The longest time of a job, and between two polls.
     pub(crate) fn longest_job(&self) -> Duration {
         let own = self.config.max_poll_interval;
-        self.member.lock_limit.filter(|_| own == ShareConfig::MAX_POLL_INTERVAL).unwrap_or(own)
+        let is_default = own == ShareConfig::MAX_POLL_INTERVAL;
+        if is_default { self.member.lock_limit.unwrap_or(own) } else { own }
     }
 
     /// Notes that the application lives.
@@ -151,7 +152,10 @@ impl ShareCore {
             member.next = Pause::default();
         }
         let is_due = member.in_flight.is_none() && member.next.until <= now;
-        let Some(epoch) = member.epoch.filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        let Some(epoch) = member.epoch else { return };
         let mut request = ShareGroupHeartbeatRequest::default()
             .with_group_id(text(&member.group).into())
             .with_member_id(text(&member.id))

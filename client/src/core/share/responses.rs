@@ -92,7 +92,9 @@ impl ShareCore {
             for row in &topic.partitions {
                 let key = (topic.topic_id, row.partition_index);
                 let hint = &row.current_leader;
-                if let Some(partition) = session.partitions.get(&key).filter(|_| row.error_code != 0) {
+                if row.error_code != 0
+                    && let Some(partition) = session.partitions.get(&key)
+                {
                     metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
                 } else if row.error_code == ErrorCode::NotLeaderOrFollower.code() && session.partitions.is_empty() {
                     metadata.invalidate();

@@ -33,7 +33,7 @@ impl ConsumerGroup {
         work: &mut GroupContext<'_>,
     ) -> Result<JoinedGroup, RefusedJoin> {
         let refuse = |error| (request.member_id.clone(), error);
-        let first = protocols.first().filter(|_| self.accepts(request, work));
+        let first = if self.accepts(request, work) { protocols.first() } else { None };
         let decoded =
             first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
         let (protocol, subscription) = decoded.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
@@ -164,7 +164,10 @@ impl ConsumerGroup {
         let mut gone = Vec::new();
         let mut left = Vec::with_capacity(members.len());
         for LeavingMember { member_id, instance_id } in members {
-            let named = instance_id.as_ref().filter(|_| member_id.is_empty()).and_then(|id| self.statics.get(id));
+            let named = match &instance_id {
+                Some(id) if member_id.is_empty() => self.statics.get(id),
+                _ => None,
+            };
             let id = named.unwrap_or(&member_id);
             let error = self.find(id, instance_id.as_ref()).err();
             gone.extend(error.is_none().then(|| id.clone()));

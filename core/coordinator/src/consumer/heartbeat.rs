@@ -126,7 +126,8 @@ impl ConsumerGroup {
         let predecessor = if request.epoch == 0 { self.predecessor(request)? } else { Some(self.sender(request)?) };
         let old = predecessor.as_ref().and_then(|id| self.members.get(id));
         // A joining member sends all its settings. Those that it leaves out must not survive from an earlier process.
-        let member = member_of(request, old.filter(|_| request.epoch > 0).cloned().unwrap_or_default());
+        let kept = if request.epoch > 0 { old.cloned() } else { None };
+        let member = member_of(request, kept.unwrap_or_default());
         let has_changed = old != Some(&member);
         if has_changed {
             self.check_capacity(id, &member, predecessor.as_ref(), work)?;

@@ -74,7 +74,8 @@ pub(crate) fn may_describe_classic<'a>(
 impl ConsumerGroup {
     /// Remembers whose permissions apply to the pattern of the sender of `request`.
     pub(super) fn note_viewer(&mut self, request: &ConsumerHeartbeat, subscription: &Subscription) {
-        let Some(principal) = request.principal.as_ref().filter(|_| subscription.pattern.is_some()) else {
+        let viewer = if subscription.pattern.is_some() { request.principal.as_ref() } else { None };
+        let Some(principal) = viewer else {
             self.hidden.remove(&request.member_id);
             return;
         };
@@ -151,7 +152,10 @@ impl ConsumerGroup {
     /// Removes hidden topics from the target assignment of the sender of `request`. They can be there because the
     /// assignor has run during the heartbeat of another member, before this member's permissions were checked.
     pub(super) fn withhold_hidden(&mut self, request: &ConsumerHeartbeat, work: &mut GroupContext<'_>) {
-        let Some(target) = self.targets.get(&request.member_id).filter(|_| request.principal.is_some()) else { return };
+        if request.principal.is_none() {
+            return;
+        }
+        let Some(target) = self.targets.get(&request.member_id) else { return };
         let mut hidden: BTreeSet<TopicId> = target.iter().map(|partition| partition.topic).collect();
         hidden.retain(|topic| !self.may_receive(request, work.catalog, *topic));
         if !hidden.is_empty() {

@@ -83,7 +83,9 @@ impl ConsumerGroup {
         let compiled = Pattern::of_topics(&pattern).ok();
         let previous = self.searches.finished.get(&pattern).zip(self.patterns.get(&pattern));
         let mut cost = 0;
-        while let Some(name) = search.names.get(search.next).filter(|_| cost < SLICE_COST) {
+        while cost < SLICE_COST
+            && let Some(name) = search.names.get(search.next)
+        {
             let (is_match, name_cost) = match (previous, &compiled) {
                 (Some(((_, names), stored)), _) if names.binary_search(name).is_ok() => {
                     (stored.topics.contains(name), KNOWN_NAME_COST)

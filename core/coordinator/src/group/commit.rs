@@ -71,7 +71,7 @@ impl Group {
         });
         let mut committed = Vec::with_capacity(request.topics.len());
         for CommitTopic { name, partitions } in request.topics {
-            let adopted = work.catalog.adopted(&name).filter(|_| expire_timestamp.is_none());
+            let adopted = if expire_timestamp.is_none() { work.catalog.adopted(&name) } else { None };
             let mark = adopted.map(|topic| OffsetMark::Committed(topic.id));
             let mut results = Vec::with_capacity(partitions.len());
             for offset in partitions {

@@ -136,7 +136,10 @@ impl Group {
     /// would stay unread.
     fn owes_rejoin(&self, member_id: &str) -> bool {
         let is_consumer = self.protocol_type.as_deref() == Some(CONSUMER);
-        let Some(member) = self.members.get(member_id).filter(|_| is_consumer) else { return false };
+        if !is_consumer {
+            return false;
+        }
+        let Some(member) = self.members.get(member_id) else { return false };
         let subscription = ClassicSubscription::decode(&member.metadata(self.protocol.as_deref())).unwrap_or_default();
         let mut unassigned = BTreeSet::new();
         for (topic, partitions) in subscription.owned {

@@ -176,8 +176,10 @@ impl Group {
     /// Returns the existing member that sent `request`. If the request has no member id, returns the static member with
     /// the same instance id, which the sender replaces.
     pub(crate) fn predecessor(&self, request: &JoinGroup) -> Option<&Member> {
-        let named = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
-        let id = named.map_or(Some(&request.member_id), |instance_id| self.statics.get(instance_id))?;
+        let id = match &request.instance_id {
+            Some(instance_id) if request.member_id.is_empty() => self.statics.get(instance_id)?,
+            _ => &request.member_id,
+        };
         self.members.get(id)
     }
 

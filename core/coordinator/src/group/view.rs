@@ -11,7 +11,7 @@ impl Group {
     /// group is stable, because during a rebalance they would mix the old and the new generation.
     pub(crate) fn describe(&self) -> DescribedGroup {
         let is_stable = self.state == GroupState::Stable;
-        let protocol = self.protocol.as_deref().filter(|_| is_stable);
+        let protocol = if is_stable { self.protocol.as_deref() } else { None };
         let describe = |member: &super::Member| DescribedMember {
             member_id: member.id.clone(),
             instance_id: member.instance_id.clone(),

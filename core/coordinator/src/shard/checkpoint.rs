@@ -62,9 +62,13 @@ impl GroupShard {
         max_bytes: usize,
         records: &mut Vec<Record>,
     ) -> Option<CheckpointCursor> {
-        records.extend(self.floor_record().filter(|_| !cursor.started));
+        if !cursor.started {
+            records.extend(self.floor_record());
+        }
         let mut bytes = 0;
-        if let Some(group) = self.groups.get(&cursor.group).filter(|_| cursor.started) {
+        if cursor.started
+            && let Some(group) = self.groups.get(&cursor.group)
+        {
             for (offset, record) in group.offset_records(cursor.offset.as_ref()) {
                 bytes += record.size();
                 records.push(record);

@@ -72,7 +72,7 @@ fn unpack(state: &Deliveries, rules: &Rules) -> (Vec<RecordRun>, BTreeMap<i64, P
         let key = span.key;
         // Without a dead-letter topic here, a job is delivered again rather than dropped.
         let cause = [Cause::Rejected, Cause::Exhausted].into_iter().find(|cause| hold_of(*cause) == span.hold);
-        let cause = cause.filter(|_| rules.settings.has_dead_letters);
+        let cause = if rules.settings.has_dead_letters { cause } else { None };
         let retries = span.hold == Hold::Backoff;
         match span.place {
             Place::Flight => {

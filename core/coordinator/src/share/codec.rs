@@ -444,7 +444,8 @@ fn write_offsets(writer: &mut Writer, offsets: &RangeInclusive<Offset>) {
 fn read_offsets(reader: &mut Reader<'_>, end: &mut Offset) -> Result<RangeInclusive<Offset>, FormatError> {
     let first = reader.int64("first")?;
     let last = reader.int64("last")?;
-    let after = last.checked_add(1).filter(|_| *end <= first && first <= last);
+    let is_ordered = *end <= first && first <= last;
+    let after = if is_ordered { last.checked_add(1) } else { None };
     *end = after.ok_or(FormatError::Truncated { field: "offsets" })?;
     Ok(first..=last)
 }

@@ -219,7 +219,9 @@ impl ShareGroup {
                 Err(error) => return self.failed(partition, "The leader of the jobs' partition", error, work),
             };
         let pause = if dead_letters.problem.is_some() { LONG_PAUSE } else { SHORT_PAUSE };
-        if let Some(delivery) = self.partitions.get_mut(&partition).filter(|_| dead_letters != DeadLetters::default()) {
+        if dead_letters != DeadLetters::default()
+            && let Some(delivery) = self.partitions.get_mut(&partition)
+        {
             // The first job may be the cause of a problem, as with a dead letter that is too large.
             delivery.queue.dead_letters_from =
                 dead_letters.problem.as_ref().map_or(0, |_| delivery.queue.dead_letters_from + 1);
@@ -231,7 +233,9 @@ impl ShareGroup {
             self.set_problem(partition, Some(text.into()));
             return self.pause(partition, LONG_PAUSE, work);
         }
-        if let Some(delivery) = self.partitions.get_mut(&partition).filter(|_| work.settings.is_queue) {
+        if work.settings.is_queue
+            && let Some(delivery) = self.partitions.get_mut(&partition)
+        {
             // A late acceptance may have finished a job while its letter was composed.
             if !offsets.iter().all(|offset| awaits_letter(delivery, *offset)) {
                 return work.dead_letter_writer.resume((self.id.clone(), partition));
@@ -249,7 +253,9 @@ impl ShareGroup {
         answer: &Result<Bytes, ErrorCode>,
         work: &mut ShareContext<'_, '_>,
     ) {
-        if let Some(error) = answer.as_ref().err().filter(|_| !is_committed(answer)) {
+        if !is_committed(answer)
+            && let Err(error) = answer
+        {
             return self.failed(partition, "The leader of the dead-letter topic", *error, work);
         }
         work.usage.queues.dead_letters += offsets.len() as u64;

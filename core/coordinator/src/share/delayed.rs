@@ -129,7 +129,9 @@ impl DelayedRecords {
     /// Changes the jobs of a page.
     pub(super) fn change<R>(&mut self, number: i64, change: impl FnOnce(&mut Vec<Job>) -> R) -> R {
         let mut jobs = self.pages.remove(&number).unwrap_or_default();
-        if let Some(due) = earliest(&jobs).filter(|_| !self.ripe.remove(&number)) {
+        if let Some(due) = earliest(&jobs)
+            && !self.ripe.remove(&number)
+        {
             self.by_due.remove(&(due, number));
         }
         self.len -= jobs.len();
@@ -162,7 +164,9 @@ impl DelayedRecords {
             self.own_times.entry(job.offset / PAGE).or_default().push((job.offset, job.due));
             self.heir_count += 1;
         }
-        if let Some(keys) = self.last_of_key.as_mut().filter(|_| job.key != Job::NO_KEY) {
+        if job.key != Job::NO_KEY
+            && let Some(keys) = &mut self.last_of_key
+        {
             keys.insert(job.key, job.offset);
         }
         self.change(job.offset / PAGE, |jobs| jobs.push(Job { due, ..job }));
@@ -176,7 +180,10 @@ impl DelayedRecords {
         }
         let mut taken = Vec::new();
         for _ in 0..MAX_PAGES {
-            let Some(number) = self.ripe.first().copied().filter(|_| taken.len() < max) else { break };
+            if taken.len() >= max {
+                break;
+            }
+            let Some(number) = self.ripe.first().copied() else { break };
             let room = max - taken.len();
             self.change(number, |jobs| taken.extend(jobs.extract_if(.., |job| is_due(job, now)).take(room)));
         }

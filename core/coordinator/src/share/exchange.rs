@@ -90,7 +90,9 @@ impl ShareGroups {
                 GroupDeadline::DeadLetters(_) => {}
                 GroupDeadline::Records(partition) => {
                     group.reclaim_buffers(partition, work);
-                    if let Some(delivery) = group.partitions.get_mut(&partition).filter(|_| work.settings.is_queue) {
+                    if work.settings.is_queue
+                        && let Some(delivery) = group.partitions.get_mut(&partition)
+                    {
                         delivery.prolong(&work.rules(), |member| group.members.get(member)?.last_beat);
                     }
                     group.release(partition, work, |lock, _| lock.until <= now);
@@ -252,9 +254,11 @@ impl ShareGroup {
             return (if has_acks { ErrorCode::InvalidRecordState } else { error }, Some(position));
         };
         let rules = delivery.configure(work.rules());
-        let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
+        let is_outdated = origin.is_some() && delivery.leader.has_replaced(request.leader_epoch);
+        let holder = if is_outdated { None } else { Some(lock) };
         // Each process numbers its connections anew.
-        let sender = holder.filter(|_| origin.map(|origin| origin.process) == delivery.leader.process);
+        let is_same_process = origin.map(|origin| origin.process) == delivery.leader.process;
+        let sender = if is_same_process { holder } else { None };
         delivery.take_back(|held| sender.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
         if quits && rules.settings.is_queue && sender.is_some() {
             delivery.spare(lock, &request.acknowledgements, &rules);

@@ -159,7 +159,9 @@ impl ShareGroups {
         self.with_group(id, env, |group, work| {
             for (at, start, state) in starts {
                 let leader = Leader { imported_in, ..Leader::default() };
-                if let Some(delivery) = group.partitions.get_mut(&at).filter(|_| state.is_some()) {
+                if state.is_some()
+                    && let Some(delivery) = group.partitions.get_mut(&at)
+                {
                     delivery.leader = leader;
                 } else {
                     group.begin_partition(at, start, leader, work);

@@ -73,7 +73,10 @@ impl LeaseCall {
         let holder: Arc<str> = reader.string("holder")?.into();
         let number = reader.int8("step")?;
         let step = [Confirm, Renew, Accept, Release, Reject, Return].into_iter().find(|step| *step as i8 == number);
-        let step = step.filter(|_| Self::is_holder(&holder)).ok_or(FormatError::Truncated { field: "lease" })?;
+        let step = match step {
+            Some(step) if Self::is_holder(&holder) => step,
+            _ => return Err(FormatError::Truncated { field: "lease" }),
+        };
         let jobs = read_all(reader, 28, "jobs", |reader| Ok((read_partition(reader)?, reader.int64("offset")?)))?;
         Ok(Self { holder, step, jobs })
     }
@@ -81,7 +84,10 @@ impl LeaseCall {
 
 fn ttl_ms(holder: &str) -> Option<u32> {
     let (millis, random) = holder.strip_prefix("lease:")?.split_once(':')?;
-    millis.parse().ok().filter(|_| random.len() == 32 && holder.len() <= MAX_SHARE_MEMBER_ID)
+    if random.len() != 32 || holder.len() > MAX_SHARE_MEMBER_ID {
+        return None;
+    }
+    millis.parse().ok()
 }
 
 impl LeaseAnswer {
@@ -158,7 +164,9 @@ impl Delivery {
             return None;
         }
         let parked = self.queue.parked.within(offsets.clone()).find(|job| job.cause.is_none()).copied();
-        if let Some(job) = parked.filter(|_| self.room(rules) > 0) {
+        if let Some(job) = parked
+            && self.room(rules) > 0
+        {
             self.queue.parked.change(offset / PAGE, |jobs| jobs.retain(|job| job.offset != offset));
             self.queue.parked.moved.insert(offset / PAGE);
             self.insert(vec![RecordRun { count: job.count, ..RecordRun::fresh(offset, offset, None) }]);

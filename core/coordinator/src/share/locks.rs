@@ -354,7 +354,7 @@ impl Delivery {
                 return Some(run);
             }
             remember(&mut spared, offsets);
-            let hold = rules.backoff(run.count - 1).filter(|_| pauses.get(at) == Some(&true));
+            let hold = if pauses.get(at) == Some(&true) { rules.backoff(run.count - 1) } else { None };
             Some(RecordRun { count: (run.count - 1).max(0), lock: None, hold, ..run })
         });
         let start = self.start();

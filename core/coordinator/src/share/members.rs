@@ -86,7 +86,8 @@ impl ShareGroup {
             let text = format!("The member epoch {} is above the group epoch {}.", request.epoch, self.epoch);
             return Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text));
         }
-        let mut value = old.filter(|_| request.epoch > 0).cloned().unwrap_or_default();
+        let kept = if request.epoch > 0 { old.cloned() } else { None };
+        let mut value = kept.unwrap_or_default();
         value.rack = request.rack.clone().or(value.rack);
         value.client_id = request.client_id.clone();
         value.client_host = request.client_host.clone();

@@ -103,7 +103,12 @@ impl Delivery {
         let due = |awaits| self.queue.parked.next(awaits).map(|(due, _)| due);
         let has_room = || self.knows_keys() && self.room(rules) > 0;
         let is_possible = |due: &Timestamp| *due > rules.now.wall || (has_room() && self.is_turn_of_retries());
-        due(Awaits::Place).filter(|_| has_room()).or_else(|| due(Awaits::Retry).filter(is_possible))
+        if let Some(due) = due(Awaits::Place)
+            && has_room()
+        {
+            return Some(due);
+        }
+        due(Awaits::Retry).filter(is_possible)
     }
 
     /// Brings a portion of the due retries into flight, and the jobs whose keys have become free.
@@ -122,7 +127,8 @@ impl Delivery {
         let run = |job: ParkedJob| {
             let run = self.enter(Job { offset: job.offset, due: 0, key: job.key });
             // A job that was delivered before is the first of its key.
-            RecordRun { count: job.count, hold: run.hold.filter(|_| job.count == 0), ..run }
+            let hold = if job.count == 0 { run.hold } else { None };
+            RecordRun { count: job.count, hold, ..run }
         };
         let runs = jobs.into_iter().map(run).collect();
         self.insert(runs);

@@ -109,7 +109,10 @@ impl Surplus {
 
     /// The time at which the next page is to be read; `None` during a reading.
     pub(super) fn next_due(&self) -> Option<Timestamp> {
-        self.by_due.first().filter(|_| self.reading.is_none()).map(|(due, _)| *due)
+        if self.reading.is_some() {
+            return None;
+        }
+        self.by_due.first().map(|(due, _)| *due)
     }
 
     /// Begins to read a page if one is due, and returns whether it did.

@@ -143,7 +143,7 @@ impl Delivery {
             next_due: self.runs.iter().filter_map(backoff).chain(times.into_iter().flatten()).min(),
             is_full: self.is_full(rules) && (free == 0 || !rules.settings.is_queue),
             room: self.delay_capacity(rules),
-            problem: self.queue.problem.clone().filter(|_| dead > 0),
+            problem: if dead > 0 { self.queue.problem.clone() } else { None },
             start: self.start(),
             first_due: due.into_iter().flatten().min(),
             workers: 0,

@@ -45,7 +45,10 @@ pub fn series_of(id: &str) -> Option<(&str, i64)> {
 /// Returns `JOB-` if the id belongs to a series.
 pub(super) fn job_of(id: &str) -> Option<&str> {
     let (job, _) = split(split(id)?.0)?;
-    id.get(..=job.len()).filter(|_| id.len() <= MAX_ID_BYTES)
+    if id.len() > MAX_ID_BYTES {
+        return None;
+    }
+    id.get(..=job.len())
 }
 
 /// A number has only one spelling, so that two ids never have the same one.

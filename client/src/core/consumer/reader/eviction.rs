@@ -37,7 +37,8 @@ impl Reader {
         }
         tracing::debug!(%partition, "records are evicted: a higher prefetch_max_bytes would save fetching them again");
         self.open_ahead(partition, config)?;
-        let open = self.records.take().filter(|_| self.is_active());
+        let records = self.records.take();
+        let open = if self.is_active() { records } else { None };
         self.refetch();
         if let Some((records, epoch, last)) = open {
             let (excerpt, cut) = records.excerpt(self.position, share);

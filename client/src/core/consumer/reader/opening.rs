@@ -55,7 +55,9 @@ impl Reader {
     }
 
     pub(super) fn close_batch(&mut self) {
-        if let Some((_, _, last)) = self.records.take().filter(|_| self.receipts.lent.is_some()) {
+        if let Some((_, _, last)) = self.records.take()
+            && self.receipts.lent.is_some()
+        {
             self.receipts.pinned.push(last, self.open);
         }
         self.open = Held::default();

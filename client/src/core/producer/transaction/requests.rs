@@ -38,7 +38,10 @@ impl ProducerCore {
     /// Does the next step of the transaction, unless a request to a coordinator is pending.
     pub(in crate::core::producer) fn advance_transaction(&mut self, now: Instant) {
         self.drop_doomed_work();
-        let Some(transactions) = self.transactions.as_ref().filter(|_| self.fatal.is_none()) else { return };
+        if self.fatal.is_some() {
+            return;
+        }
+        let Some(transactions) = &self.transactions else { return };
         if transactions.call.is_some() {
             return;
         }

@@ -18,7 +18,10 @@ impl ProducerCore {
         id: CallId,
         result: Result<ResponseKind>,
     ) {
-        let Some(transactions) = self.transactions.as_mut().filter(|_| self.fatal.is_none()) else { return };
+        if self.fatal.is_some() {
+            return;
+        }
+        let Some(transactions) = &mut self.transactions else { return };
         let Some((_, step)) = transactions.call.take_if(|(call, _)| *call == id) else { return };
         self.events.push_back(ProducerEvent::Changed);
         let read = |response| match response {

@@ -39,7 +39,7 @@ impl TransactionShard {
     /// (tiered storage B19).
     pub(super) fn pause(&mut self, now: Now, time: Duration) -> TransactionResponse {
         let until = self.paused_until.unwrap_or_else(|| now.instant.after(time.min(MAX_PAUSE)));
-        self.paused_until = Some(until).filter(|_| !time.is_zero());
+        self.paused_until = if time.is_zero() { None } else { Some(until) };
         let commits = |id| self.entries.get(id).is_some_and(|one| one.state == TransactionState::Prepare(Commit));
         let missing: BTreeSet<_> =
             self.completing.iter().filter(|(id, _)| commits(*id)).flat_map(|(_, missing)| missing).collect();
@@ -131,7 +131,10 @@ impl TransactionShard {
 
     /// Completes the decided transaction of `id` if it has all its markers, and serves the requests that waited for it.
     pub(super) fn complete(&mut self, now: Now, id: &Arc<str>, out: &mut Out) {
-        let Some(stored) = self.entries.get(id).filter(|_| self.has_all_markers(id)) else { return };
+        if !self.has_all_markers(id) {
+            return;
+        }
+        let Some(stored) = self.entries.get(id) else { return };
         let TransactionState::Prepare(outcome) = stored.state else { return };
         let completed = stored.completed(outcome);
         let keys = stored.partitions.iter().map(|partition| (stored.producer.id, partition.clone())).collect();

@@ -134,7 +134,10 @@ impl TransactionShard {
 
     /// Makes room for `id` at the cost of its own job.
     pub(super) fn shrink_series(&mut self, now: Now, id: &str, out: &mut Out) {
-        let Some(own) = Numbered::of(id).filter(|_| self.is_crowded()) else { return };
+        if !self.is_crowded() {
+            return;
+        }
+        let Some(own) = Numbered::of(id) else { return };
         let mut before: Vec<_> = self.series.ids.range(..own).rev().take(IDS_PER_REQUEST).cloned().collect();
         before.reverse();
         self.fold_all(now, &before, out);
@@ -158,7 +161,7 @@ impl TransactionShard {
         let ids: Vec<_> = self.series.ids.range(from..).take(IDS_PER_STEP).cloned().collect();
         self.fold_all(now, &ids, out);
         let has_more = ids.len() == IDS_PER_STEP || self.trim_jobs(now, out);
-        self.series.cursor = ids.last().filter(|_| has_more).cloned();
+        self.series.cursor = if has_more { ids.last().cloned() } else { None };
         self.plan_sweep(now, if has_more { STEP_INTERVAL } else { SWEEP_INTERVAL });
     }
 
