@@ -41,7 +41,8 @@ fn with_lost_broker(settings: &[&str]) -> (Joined, Shell) {
     await_count(&joined, "the moves", "bad", BAD, |one| one["moving"] == false && one["replicas"][0] == 4);
     shell.feed("a\n", "produce alone", 0);
     shell.feed("a\n", "produce good --partition 0", 0);
-    shell.run("cluster wait", 0);
+    // A partition that has left both its brokers gets its witness only after the move.
+    shell.run("cluster wait --may-stop 4", 0);
     joined.take(4).kill();
     await_count(&joined, "the failover", "bad", BAD, |one| one["leader"] == 2);
     (joined, shell)
