@@ -107,6 +107,8 @@ pub(crate) struct Connection {
     last_heard: Instant,
     /// No request is sent before this time (KIP-219).
     throttled_until: Instant,
+    /// How long the last answered Produce request was in flight.
+    produce_time: Duration,
 }
 
 impl Connection {
@@ -129,6 +131,7 @@ impl Connection {
             last_used: now,
             last_heard: now,
             throttled_until: Instant::ZERO,
+            produce_time: Duration::ZERO,
         }
     }
 
@@ -298,6 +301,9 @@ impl Connection {
         if expected.request.is_some() || !self.is_ready() {
             self.last_used = now;
         }
+        if expected.api == ApiKey::Produce {
+            self.produce_time = now.since(expected.sent);
+        }
         let body = decode_response(expected.api, expected.name, expected.version, frame);
         if let Ok(millis @ 1..) = body.as_ref().map(throttle_time_ms) {
             self.throttle(now, Duration::from_millis(millis.unsigned_abs().into()));
@@ -376,6 +382,11 @@ impl Connection {
             Some(first) => first.sent.max(self.last_heard).max(self.throttled_until).after(first.waits).after(timeout),
             None => Instant::NEVER,
         }
+    }
+
+    /// Whether a Produce request is in flight, and the last one took at least `timeout`.
+    pub(crate) fn has_slow_writes(&self, timeout: Duration) -> bool {
+        self.produce_time >= timeout && self.in_flight.iter().any(|sent| sent.api == ApiKey::Produce)
     }
 
     /// The requests that still wait for a response.

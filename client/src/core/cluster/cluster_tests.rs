@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{ApiKey, HeartbeatRequest, HeartbeatResponse, ListGroupsRequest, ListGroupsResponse};
+use kafka_protocol::messages::{
+    ApiKey, HeartbeatRequest, HeartbeatResponse, ListGroupsRequest, ListGroupsResponse, ProduceRequest, ProduceResponse,
+};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +82,39 @@ fn a_degraded_broker_is_asked_only_if_no_other_answers() {
         machine.0.send(net.now.instant, Target::Any, list(), SECOND * 5);
         net.pass(&mut machine, SECOND);
         assert_eq!(net.next_of(ApiKey::ListGroups).expect("it is sent").port == 9002, is_other);
+    }
+}
+
+#[test]
+fn a_request_for_any_broker_does_not_queue_between_slow_writes() {
+    for (flush, admits_another, shares) in [(SECOND / 10, true, true), (SECOND, true, false), (SECOND, false, true)] {
+        let mut net = Net::new(&[]);
+        net.brokers = vec![1];
+        let mut machine = bare("x:7001");
+        net.manual = true;
+        net.run(&mut machine);
+        let bootstrap = net.next();
+        net.answer(&mut machine, &bootstrap, ResponseKind::Metadata(net.metadata()));
+        net.manual = false;
+        machine.0.send(net.now.instant, Target::Broker(1), list(), SECOND * 5);
+        net.run(&mut machine);
+        let data = net.next();
+        net.answer(&mut machine, &data, ResponseKind::ListGroups(ListGroupsResponse::default()));
+        net.dead = if admits_another { vec![7001] } else { vec![7001, 9001] };
+        net.cut(&mut machine, bootstrap.connection);
+        net.pass(&mut machine, SECOND);
+
+        for _ in 0..2 {
+            let produce = RequestKind::Produce(ProduceRequest::default().with_acks(-1));
+            machine.0.send(net.now.instant, Target::Broker(1), produce, SECOND * 30);
+        }
+        net.pass(&mut machine, flush);
+        let first = net.next();
+        net.answer(&mut machine, &first, ResponseKind::Produce(ProduceResponse::default()));
+        machine.0.send(net.now.instant, Target::Any, list(), SECOND * 5);
+        net.run(&mut machine);
+        let sent = net.next_of(ApiKey::ListGroups).expect("it is sent at once");
+        assert_eq!(sent.connection == data.connection, shares, "{flush:?} {admits_another}");
     }
 }
 

@@ -10,7 +10,9 @@
 //! `silence_timeout` begins only after the time for which the request may wait at the broker, such as a fetch's maximum
 //! wait. Silence is the only sign of a paused process, whose kernel still acknowledges TCP. Silence alone closes no
 //! connection, since retries after short timeouts would double the load of a cluster with slow disks. A slow broker
-//! costs one Metadata request per second and client, and four during the first seconds.
+//! costs one Metadata request per second and client, and four during the first seconds. These requests use a spare
+//! connection while writes are slow. A broker overlaps only Produce requests, so a Metadata request between two of them
+//! would make the second wait for the flush of the first.
 //!
 //! The client notices the loss of a leader in three ways:
 //!
@@ -64,6 +66,9 @@ impl Cluster {
         if matches!(key, LinkKey::Wait(..)) || !connection.has_capacity(now, self.max_in_flight) {
             return false;
         }
+        if matches!(key, LinkKey::Data(broker) if self.needs_spare(now, broker)) {
+            return false;
+        }
         let others = || self.metadata.nodes.keys().any(|broker| self.is_promising(now, LinkKey::Data(*broker)));
         if self.metadata.avoided.is_some_and(|avoided| key.broker().is_none_or(|id| id == avoided)) && others() {
             return false;
@@ -75,6 +80,14 @@ impl Cluster {
         let address = |id: &ConnectionId| self.connections.get(id).map(|(_, other)| &other.address);
         let is_silent = silent.iter().any(|(id, _)| address(id) == Some(&connection.address));
         !is_silent && (key.broker().is_some() || !others())
+    }
+
+    /// Whether requests for any broker must keep off the data connection to `broker`. They need not right after
+    /// the spare connection has failed, since the broker may admit no further one.
+    pub(super) fn needs_spare(&self, now: Instant, broker: i32) -> bool {
+        let data = self.links.get(&LinkKey::Data(broker)).and_then(|link| self.connections.get(&link.connection?));
+        let is_slow = data.is_some_and(|(_, connection)| connection.has_slow_writes(self.config.silence_timeout));
+        is_slow && self.links.get(&LinkKey::Spare(broker)).is_none_or(|spare| spare.retry_at <= now)
     }
 
     /// Whether the broker is responsive and not degraded, and its last connection has not failed.

@@ -22,13 +22,15 @@ pub(super) enum LinkKey {
     Group(i32),
     /// A numbered connection to this broker for one request that waits for a lock.
     Wait(i32, u8),
+    /// A connection to this broker for requests that any broker can answer, while its writes are slow.
+    Spare(i32),
 }
 
 impl LinkKey {
     pub(super) fn broker(self) -> Option<i32> {
         match self {
             Self::Bootstrap(_) => None,
-            Self::Data(broker) | Self::Group(broker) | Self::Wait(broker, _) => Some(broker),
+            Self::Data(broker) | Self::Group(broker) | Self::Wait(broker, _) | Self::Spare(broker) => Some(broker),
         }
     }
 }
@@ -142,7 +144,7 @@ impl Cluster {
                 let host = host.trim_start_matches('[').trim_end_matches(']');
                 Some((Arc::from(host), port.parse().ok()?))
             }
-            LinkKey::Data(broker) | LinkKey::Group(broker) | LinkKey::Wait(broker, _) => {
+            LinkKey::Data(broker) | LinkKey::Group(broker) | LinkKey::Wait(broker, _) | LinkKey::Spare(broker) => {
                 self.metadata.nodes.get(&broker).map(|node| (Arc::clone(&node.host), node.port))
             }
         }
@@ -204,7 +206,8 @@ impl Cluster {
     fn any_link(&mut self, now: Instant) -> Option<LinkKey> {
         let free =
             |key: &LinkKey| self.links.get(key).is_none_or(|link| link.connection.is_none() && link.retry_at <= now);
-        let brokers: Vec<LinkKey> = self.metadata.nodes.keys().map(|id| LinkKey::Data(*id)).filter(free).collect();
+        let link_to = |id: &i32| if self.needs_spare(now, *id) { LinkKey::Spare(*id) } else { LinkKey::Data(*id) };
+        let brokers: Vec<LinkKey> = self.metadata.nodes.keys().map(link_to).filter(free).collect();
         let count = self.config.bootstrap.len();
         let bootstrap =
             (0..count).map(|step| LinkKey::Bootstrap((self.bootstrap_at + step) % count)).find(|key| free(key));
