@@ -57,8 +57,8 @@ pub use flush_work::{FlushWork, JournalEntry};
 pub use flusher::{FlushJob, JobCallback, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
 pub use flusher::{StatsSnapshot, StorageThreads, WaitingFlushes};
 pub use integrity::{
-    CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, IntegritySnapshot, ScrubPosition, ScrubTurn, Scrubber,
-    SegmentRepair,
+    CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, IntegritySnapshot, ScrubPermit, ScrubPosition, ScrubTurn,
+    Scrubber, SegmentRepair,
 };
 pub use integrity::{Rebuild, RebuildStep};
 pub use journal::{JOURNAL_ENDS, Journal, JournalError, JournalFlush, JournalOptions, JournalRemains, JournalReport};

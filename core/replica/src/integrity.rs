@@ -22,6 +22,7 @@ use self::checks::{Check, CheckPurpose};
 use self::repair::Repair;
 use self::repair_reads::RepairReads;
 use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
 use crate::log::LogFailed;
 use crate::state::State;
 use crate::task::RemoteCopy;
@@ -123,8 +124,12 @@ impl IntegrityTasks {
         }
         if !self.is_busy && self.scrub_at() <= now.instant {
             self.scrub_due = Instant::NEVER;
+            let Some(permit) = state.log.stored().integrity().begin_step() else {
+                // The disk is slower than the scrub's rate, so this step is left out.
+                return self.plan_scrub(now, state.log.stored());
+            };
             if let Some(job) = state.log.scrub() {
-                self.begin_check(job, CheckPurpose::Scrub, out);
+                self.begin_check(DiskJob::scrub(job, permit), CheckPurpose::Scrub, out);
             }
         }
     }

@@ -10,8 +10,8 @@ use std::fmt;
 use bytes::Bytes;
 use millrace_storage::{
     BatchSearch, CorruptRangeDone, CorruptRangeJob, DiskError, FirstBatches, IntegrityJob, IntegrityResult, LogError,
-    Pass, PassResult, PrepareJob, Prepared, ReopenJob, ReopenedLog, SetAsideJob, SnapshotJob, StorageJob, TailJob,
-    TruncationDone, TruncationJob, WarmJob,
+    Pass, PassResult, PrepareJob, Prepared, ReopenJob, ReopenedLog, ScrubPermit, SetAsideJob, SnapshotJob, StorageJob,
+    TailJob, TruncationDone, TruncationJob, WarmJob,
 };
 use millrace_types::{LeaderEpoch, Timestamp};
 
@@ -69,6 +69,15 @@ impl DiskJob {
 
     pub(crate) fn integrity(job: IntegrityJob) -> Self {
         Self::new("integrity", move || JobResult::Integrity(job.run()))
+    }
+
+    /// A step of the scrub. The job holds the permit, so that it is freed even if the replica ends first.
+    pub(crate) fn scrub(job: IntegrityJob, permit: ScrubPermit) -> Self {
+        Self::new("integrity", move || {
+            let result = job.run();
+            drop(permit);
+            JobResult::Integrity(result)
+        })
     }
 
     pub(crate) fn corrupt_range(job: CorruptRangeJob) -> Self {

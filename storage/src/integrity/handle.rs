@@ -3,10 +3,11 @@
 //!
 //! The scrub reads through the page cache. So it finds corruption under a cached page only after that page's eviction.
 //! The scrub moves on to the next log after at most 1,024 reads. Each log counts as at least 1 MiB against the scrub's
-//! rate, however small it is.
+//! rate, however small it is. One step is under way at a time, so that a disk which is slower than the rate does not
+//! queue a step of each log in front of other work.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use millrace_types::Instant;
@@ -66,6 +67,8 @@ struct Inner {
     /// The time at which the last reserved turn ends. Logs are scrubbed one after the other, so the next log's turn
     /// cannot begin earlier.
     reserved: Mutex<Instant>,
+    /// Whether a `ScrubPermit` exists.
+    is_stepping: AtomicBool,
     scrubbed: AtomicU64,
     cleaner: Cleaner,
     reopenings: Cleaner,
@@ -112,6 +115,17 @@ impl ScrubTurn {
     }
 }
 
+/// The right to run a step of the scrub. Dropping it lets the next step begin.
+#[derive(Debug)]
+pub struct ScrubPermit(Scrubber);
+
+impl Drop for ScrubPermit {
+    fn drop(&mut self) {
+        let Scrubber(scrubber) = &self.0;
+        scrubber.is_stepping.store(false, Ordering::Release);
+    }
+}
+
 impl Scrubber {
     /// Creates the shared scrub state with the given rate limit; 0 disables scrubbing.
     #[must_use]
@@ -132,6 +146,12 @@ impl Scrubber {
         let turn = ScrubTurn { last: reserved.max(now), pause, left: steps };
         *reserved = turn.last.after(pause.saturating_mul(steps));
         Some(turn)
+    }
+
+    /// Returns the permit for a step, or `None` while the step of another log is under way.
+    #[must_use]
+    pub fn begin_step(&self) -> Option<ScrubPermit> {
+        if self.0.is_stepping.swap(true, Ordering::Acquire) { None } else { Some(ScrubPermit(self.clone())) }
     }
 
     /// The queue in which the broker's logs wait for their compaction.
@@ -203,6 +223,16 @@ mod tests {
         assert_eq!(steps(&other, now, 1), [6_500_000], "after the turn of the other log");
         assert_eq!(steps(&integrity, Instant::from_micros(60_000_000), 1), [60_500_000], "unused time is not saved up");
         assert!(Scrubber::default().reserve(now, 1).is_none());
+    }
+
+    #[test]
+    fn one_step_is_under_way_at_a_time() {
+        let scrubber = Scrubber::new(STEP);
+        let permit = scrubber.begin_step().expect("the first step");
+        assert!(scrubber.clone().begin_step().is_none());
+        assert!(scrubber.begin_step().is_none(), "a refusal frees nothing");
+        drop(permit);
+        assert!(scrubber.begin_step().is_some());
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(crate) mod tests;
 
 pub use check::CorruptRange;
 pub(crate) use check::{STEP, verify};
-pub use handle::{DetectedBy, IntegritySnapshot, ScrubTurn, Scrubber};
+pub use handle::{DetectedBy, IntegritySnapshot, ScrubPermit, ScrubTurn, Scrubber};
 pub(crate) use job::Cursor;
 pub use job::{IntegrityJob, IntegrityResult, ScrubPosition};
 pub(crate) use read_for_repair::REPAIR_READ;

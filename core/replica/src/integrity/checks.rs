@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use millrace_mutation::mutation;
-use millrace_storage::{CorruptRange, Corruption, DetectedBy, IntegrityJob, Log, ScrubPosition, SegmentCheck};
+use millrace_storage::{CorruptRange, Corruption, DetectedBy, Log, ScrubPosition, SegmentCheck};
 use millrace_types::{Instant, Now, Offset};
 
 use super::{IntegrityTasks, MAX_REPAIRS, Repair};
@@ -91,7 +91,7 @@ impl IntegrityTasks {
         while !self.is_busy && self.repairs.len() < MAX_REPAIRS {
             let Some(check) = self.checks.front() else { return };
             match state.log.check_from(check.at, check.next.as_ref(), now) {
-                SegmentCheck::Ready(job) => self.begin_check(job, CheckPurpose::Suspicious, out),
+                SegmentCheck::Ready(job) => self.begin_check(DiskJob::integrity(job), CheckPurpose::Suspicious, out),
                 SegmentCheck::NotFlushed => {
                     // `check_from` has sealed the segment if it was active. The segment can be checked only once it is
                     // flushed. Meanwhile, preallocate space for the next appends.
@@ -113,10 +113,10 @@ impl IntegrityTasks {
         }
     }
 
-    pub(super) fn begin_check(&mut self, job: IntegrityJob, checking: CheckPurpose, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn begin_check(&mut self, job: DiskJob, checking: CheckPurpose, out: &mut Vec<ReplicaEffect>) {
         self.is_busy = true;
         self.checking = Some(checking);
-        out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
+        out.push(ReplicaEffect::Job(job));
     }
 
     /// Handles the result of a check job that got as far as position `next` and offset `upto`. `corrupt` is the corrupt
