@@ -28,6 +28,7 @@ mod reopening;
 mod repair;
 mod reserve;
 mod restored;
+mod scrub;
 mod stall;
 mod streams;
 mod tiering;
