@@ -10,6 +10,7 @@
 mod answer;
 mod calls;
 pub mod deliveries;
+pub mod group_offsets;
 mod host;
 mod leaders;
 mod requests;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest, RequestKind, ResponseKind};
+use kafka_protocol::messages::{ListGroupsRequest, RequestKind, ResponseKind};
 use millrace_client::core::raw::Target;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::Import;
+use millrace_host::group_offsets::{self, Row};
 use millrace_host::{Failure, Host, RetryBudget, deliveries, routed};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, ConfigOperation, ConfigResource, ResourceChange, SetConfigs};
@@ -69,38 +69,29 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
     for listed in shares.chunks(GROUPS_PER_REQUEST) {
         let request = deliveries::describe(listed.iter().map(|group| group.group_id.as_str()));
         let ResponseKind::DescribeShareGroupOffsets(all) = ask(request.into()).await? else { return Err(other()) };
-        for group in all.groups {
+        for group in &all.groups {
             result = check(group.error_code).and(result);
-            let mut saved = SavedGroup { is_share: true, ..SavedGroup::default() };
-            for topic in &group.topics {
-                saved.offsets.extend(topic.partitions.iter().map(|one| {
-                    let state = deliveries::state(one).unwrap_or_default().to_owned();
-                    (topic.topic_name.to_string(), one.partition_index, one.start_offset, state)
-                }));
-            }
-            groups.extend((!saved.offsets.is_empty()).then(|| (group.group_id.to_string(), saved)));
+            save(groups, group.group_id.as_str(), true, deliveries::rows(group));
         }
     }
     for listed in others.chunks(GROUPS_PER_REQUEST) {
-        let all_topics = OffsetFetchRequestGroup::default().with_topics(None);
-        let wanted = listed.iter().map(|group| all_topics.clone().with_group_id(group.group_id.clone())).collect();
-        let ResponseKind::OffsetFetch(fetched) = ask(OffsetFetchRequest::default().with_groups(wanted).into()).await?
-        else {
-            return Err(other());
-        };
-        for (group, fetched) in listed.iter().zip(fetched.groups) {
+        let request = group_offsets::fetch(listed.iter().map(|group| group.group_id.as_str()), None);
+        let ResponseKind::OffsetFetch(all) = ask(request.into()).await? else { return Err(other()) };
+        for (group, fetched) in listed.iter().zip(&all.groups) {
             result = check(fetched.error_code).and(result);
-            let mut saved = SavedGroup { is_share: group.protocol_type.as_str() == "share", ..SavedGroup::default() };
-            for topic in &fetched.topics {
-                saved.offsets.extend(topic.partitions.iter().filter(|one| one.committed_offset >= 0).map(|one| {
-                    let text = one.metadata.as_deref().unwrap_or_default().to_owned();
-                    (topic.name.to_string(), one.partition_index, one.committed_offset, text)
-                }));
-            }
-            groups.extend((!saved.offsets.is_empty()).then(|| (group.group_id.to_string(), saved)));
+            let committed = group_offsets::rows(fetched).filter(|row| row.offset >= 0);
+            save(groups, group.group_id.as_str(), group.protocol_type.as_str() == "share", committed);
         }
     }
     result
+}
+
+fn save<'a>(groups: &mut Groups, id: &str, is_share: bool, rows: impl Iterator<Item = Row<'a>>) {
+    let mut saved = SavedGroup { is_share, ..SavedGroup::default() };
+    saved.offsets.extend(rows.map(|row| (row.topic.to_owned(), row.partition, row.offset, row.metadata.to_owned())));
+    if !saved.offsets.is_empty() {
+        groups.insert(id.to_owned(), saved);
+    }
 }
 
 /// Gives the group `id` its saved offsets in restored topics, and creates the group if necessary.

@@ -8,22 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join3;
-use kafka_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
-use millrace_host::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST, group_offsets};
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::summary::{self, group_id, no_group};
+use super::summary::{self, no_group};
 use super::target::{MEMBERS, obstacle};
 use crate::caller::Caller;
-use crate::codec::topic_name;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::lag::coordinators;
 use crate::lag::positions::Group;
@@ -238,14 +232,7 @@ async fn resolve(
 
 /// Sets the start offsets of a share group, each given with its topic and its partition.
 pub async fn set_starts(caller: &Caller, id: &str, offsets: &[(&str, i32, i64)]) -> Result<(), ServiceError> {
-    let partition = |(_, number, offset): &(&str, i32, i64)| {
-        AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*number).with_start_offset(*offset)
-    };
-    let topics = offsets.chunk_by(|one, other| one.0 == other.0).filter_map(|moved| {
-        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(moved.first()?.0));
-        Some(topic.with_partitions(moved.iter().map(partition).collect()))
-    });
-    let request = AlterShareGroupOffsetsRequest::default().with_group_id(group_id(id)).with_topics(topics.collect());
+    let request = group_offsets::set_starts(id, offsets);
     let response = caller.ask(coordinators::find(caller, id).await?, &request, 0).await?;
     ServiceError::check(response.error_code, response.error_message.as_deref())?;
     let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -261,17 +248,9 @@ fn check_stored(id: &str, code: i16, message: Option<&str>) -> Result<(), Servic
 }
 
 async fn commit(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {
-    let partition = |moved: &MovedOffset| {
-        OffsetCommitRequestPartition::default()
-            .with_partition_index(moved.partition)
-            .with_committed_offset(moved.offset)
-    };
-    let topics = offsets.chunk_by(|one, other| one.topic == other.topic).filter_map(|moved| {
-        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(&moved.first()?.topic));
-        Some(topic.with_partitions(moved.iter().map(partition).collect()))
-    });
-    let request = OffsetCommitRequest::default().with_group_id(group_id(id)).with_generation_id_or_member_epoch(-1);
-    let response = caller.ask(coordinators::find(caller, id).await?, &request.with_topics(topics.collect()), 8).await?;
+    let offsets: Vec<_> = offsets.iter().map(|moved| (&*moved.topic, moved.partition, moved.offset, "")).collect();
+    let request = group_offsets::commit(id, &offsets);
+    let response = caller.ask(coordinators::find(caller, id).await?, &request, 8).await?;
     for code in response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code) {
         if code == ErrorCode::UnknownMemberId.code() {
             ServiceError::check(

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, OffsetFetchRequest};
+use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 use millrace_client::core::assignor::protocol::read_assignment;
+use millrace_host::group_offsets;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, Offset, Timestamp, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -115,8 +115,7 @@ pub(crate) async fn load(
 ) -> Result<Vec<Result<Group, ServiceError>>, ServiceError> {
     // Version 5 describes the groups of all three protocols in classic terms.
     let described = read(caller, coordinator, &DescribeGroupsRequest::default().with_groups(ids.to_vec()), 5).await?;
-    let all_topics = |id: &GroupId| OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None);
-    let request = OffsetFetchRequest::default().with_groups(ids.iter().map(all_topics).collect());
+    let request = group_offsets::fetch(ids.iter().map(|id| id.as_str()), None);
     let fetched = read(caller, coordinator, &request, 8).await?;
     let group = |(described, fetched): (DescribedGroup, OffsetFetchResponseGroup)| {
         ServiceError::check(described.error_code, None)?;
@@ -137,16 +136,16 @@ fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchR
         Some(((Arc::clone(&position.topic), number), position))
     };
     let mut positions = BTreeMap::new();
-    for topic in &fetched.topics {
-        for commit in topic.partitions.iter().filter(|commit| commit.committed_offset >= 0) {
-            let Some((key, position)) = blank(&topic.name, commit.partition_index) else { continue };
-            let metadata = commit.metadata.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
-            positions.insert(key, Position { committed: Some(commit.committed_offset), metadata, ..position });
-        }
+    for commit in group_offsets::rows(fetched).filter(|row| row.offset >= 0) {
+        let Some((key, position)) = blank(commit.topic, commit.partition) else { continue };
+        let metadata = (!commit.metadata.is_empty()).then(|| commit.metadata.to_owned());
+        positions.insert(key, Position { committed: Some(commit.offset), metadata, ..position });
     }
     // Other protocols, such as that of Kafka Connect, have assignments in formats of their own.
-    let has_consumers = matches!(described.protocol_type.as_str(), "consumer" | "share");
-    for member in described.members.iter().filter(|_| has_consumers) {
+    if !matches!(described.protocol_type.as_str(), "consumer" | "share") {
+        return positions.into_values().collect();
+    }
+    for member in &described.members {
         for assigned in read_assignment(member.member_assignment.clone()).unwrap_or_default() {
             if caller.may(Operation::Describe, ResourceType::Topic, &assigned.topic)
                 && let Some((key, position)) = blank(&assigned.topic, assigned.partition)

@@ -2,15 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::{
-    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
-    OffsetFetchResponse, TopicName,
-};
+use kafka_protocol::messages::{FindCoordinatorRequest, ListGroupsRequest, OffsetFetchResponse};
 use millrace_client::core::raw::Target;
+use millrace_host::group_offsets::{self, Row, rows, rows_of_only_group};
 use millrace_host::{Brokers, deliveries, text, together};
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
@@ -93,21 +87,6 @@ struct Reader<'a> {
     require_stable: bool,
 }
 
-/// The topic, partition, error code, offset and metadata of a response's row.
-type Row<'a> = (&'a str, i32, i16, Offset, Option<&'a str>);
-
-/// OffsetFetch has the same rows in different types before and after version 8.
-macro_rules! rows {
-    ($topics:expr) => {
-        $topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|row| {
-                let metadata = row.metadata.as_deref();
-                (topic.name.as_str(), row.partition_index, row.error_code, row.committed_offset, metadata)
-            })
-        })
-    };
-}
-
 impl Reader<'_> {
     async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
         let mut groups = Vec::new();
@@ -168,53 +147,32 @@ impl Reader<'_> {
         const API: &str = "OffsetFetch";
         let all = self.fetch(broker, groups).await?.groups;
         if !all.is_empty() {
-            let read = all.iter().map(|one| self.offsets(API, &one.group_id, one.error_code, rows!(one.topics)));
+            let read = all.iter().map(|one| self.offsets(API, &one.group_id, one.error_code, rows(one)));
             return Ok(read.collect());
         }
         // Before version 8, a request has room for one group.
         let responses = together(groups.chunks(1).map(|one| self.fetch(broker, one))).await;
         let read = groups.iter().zip(responses).map(|(group, response)| {
-            response.map(|one| self.offsets(API, &group.id, one.error_code, rows!(one.topics)))
+            response.map(|one| self.offsets(API, &group.id, one.error_code, rows_of_only_group(&one)))
         });
         read.collect()
     }
 
     async fn fetch(&self, broker: i32, groups: &[Group]) -> Result<OffsetFetchResponse> {
-        let topics =
-            self.name(|name, all| OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(all));
-        let row = OffsetFetchRequestGroup::default().with_topics(topics);
-        let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
-        let request = OffsetFetchRequest::default().with_groups(rows).with_require_stable(self.require_stable);
+        let ids = groups.iter().map(|group| group.id.as_str());
+        let request = group_offsets::fetch(ids, self.named).with_require_stable(self.require_stable);
         ask!(self.brokers, Target::Broker(broker), OffsetFetch, request)
     }
 
     async fn starts(&self, broker: i32, groups: &[Group]) -> Result<Vec<(String, Result<Offsets>)>> {
-        let topic = DescribeShareGroupOffsetsRequestTopic::default;
-        let topics = self.name(|name, all| topic().with_topic_name(name).with_partitions(all));
-        let row = DescribeShareGroupOffsetsRequestGroup::default().with_topics(topics);
-        let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
-        let request = if self.named.is_some() {
-            DescribeShareGroupOffsetsRequest::default().with_groups(rows)
-        } else {
-            deliveries::describe(groups.iter().map(|group| group.id.as_str()))
-        };
+        let ids = groups.iter().map(|group| group.id.as_str());
+        let request =
+            if self.named.is_some() { group_offsets::fetch_starts(ids, self.named) } else { deliveries::describe(ids) };
         let response = ask!(self.brokers, Target::Broker(broker), DescribeShareGroupOffsets, request)?;
         let read = response.groups.iter().map(|group| {
-            let rows = group.topics.iter().flat_map(|topic| {
-                let name = topic.topic_name.as_str();
-                topic.partitions.iter().map(move |row| {
-                    (name, row.partition_index, row.error_code, row.start_offset, deliveries::state(row))
-                })
-            });
-            self.offsets("DescribeShareGroupOffsets", &group.group_id, group.error_code, rows)
+            self.offsets("DescribeShareGroupOffsets", &group.group_id, group.error_code, deliveries::rows(group))
         });
         Ok(read.collect())
-    }
-
-    /// Builds a request's row for each named topic, with all its partitions.
-    fn name<T>(&self, row: impl Fn(TopicName, Vec<i32>) -> T) -> Option<Vec<T>> {
-        let row = |topic: &&Topic| row(text(&topic.name).into(), (0..topic.partition_count()).collect());
-        Some(self.named?.iter().map(row).collect())
     }
 
     fn offsets<'a>(
@@ -230,12 +188,12 @@ impl Reader<'_> {
             if code != ErrorCode::GroupIdNotFound.code() {
                 check(api, code, Operation::Describe, group)?;
             }
-            for (topic, partition, code, offset, metadata) in rows.filter(|row| self.topics.contains(row.0)) {
-                let name = if code == ErrorCode::TopicAuthorizationFailed.code() { topic } else { group };
-                check(api, code, Operation::Describe, name)?;
-                if offset >= 0 {
-                    let metadata = metadata.unwrap_or_default().to_owned();
-                    offsets.insert((topic.to_owned(), partition), Committed { offset, metadata });
+            for row in rows.filter(|row| self.topics.contains(row.topic)) {
+                let name = if row.error_code == ErrorCode::TopicAuthorizationFailed.code() { row.topic } else { group };
+                check(api, row.error_code, Operation::Describe, name)?;
+                if row.offset >= 0 {
+                    let committed = Committed { offset: row.offset, metadata: row.metadata.to_owned() };
+                    offsets.insert((row.topic.to_owned(), row.partition), committed);
                 }
             }
             Ok(offsets)

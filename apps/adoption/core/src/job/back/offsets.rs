@@ -2,13 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use millrace_client::core::raw::Target;
-use millrace_host::{text, together};
+use millrace_host::{group_offsets, together};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
@@ -66,24 +61,14 @@ pub(super) async fn set(theirs: &Side<'_>, mut positions: Vec<Position<'_>>) -> 
 async fn commit(theirs: &Side<'_>, positions: &[Position<'_>]) -> Result<()> {
     let Group { id, is_share, .. } = positions[0].group;
     let to = Target::Coordinator(id.as_str().into());
-    let topics = positions.chunk_by(|one, next| one.topic == next.topic);
     let check = |api, code, topic: &str| match ErrorCode::from_code(code) {
         ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => Err(Error::refused(has_members(id))),
         ErrorCode::TopicAuthorizationFailed => source::check(api, code, Operation::Read, topic),
         _ => source::check(api, code, Operation::Read, id),
     };
     if *is_share {
-        let row = |at: &Position<'_>| {
-            AlterShareGroupOffsetsRequestPartition::default()
-                .with_partition_index(at.partition)
-                .with_start_offset(at.offset)
-        };
-        let topics = topics.map(|rows| {
-            let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(text(rows[0].topic).into());
-            topic.with_partitions(rows.iter().map(row).collect())
-        });
-        let request = AlterShareGroupOffsetsRequest::default().with_group_id(text(id).into());
-        let response = ask!(theirs.brokers, to, AlterShareGroupOffsets, request.with_topics(topics.collect()))?;
+        let starts: Vec<_> = positions.iter().map(|at| (at.topic, at.partition, at.offset)).collect();
+        let response = ask!(theirs.brokers, to, AlterShareGroupOffsets, group_offsets::set_starts(id, &starts))?;
         check("AlterShareGroupOffsets", response.error_code, "")?;
         return response.responses.iter().try_for_each(|topic| {
             topic
@@ -92,16 +77,8 @@ async fn commit(theirs: &Side<'_>, positions: &[Position<'_>]) -> Result<()> {
                 .try_for_each(|row| check("AlterShareGroupOffsets", row.error_code, &topic.topic_name))
         });
     }
-    // Our leader epoch would make a consumer at the source wait for ever (rule E4).
-    let row = |at: &Position<'_>| {
-        let row = OffsetCommitRequestPartition::default().with_partition_index(at.partition);
-        row.with_committed_offset(at.offset).with_committed_metadata(Some(text(at.metadata)))
-    };
-    let topics = topics.map(|rows| {
-        let topic = OffsetCommitRequestTopic::default().with_name(text(rows[0].topic).into());
-        topic.with_partitions(rows.iter().map(row).collect())
-    });
-    let request = OffsetCommitRequest::default().with_group_id(text(id).into()).with_topics(topics.collect());
+    let offsets: Vec<_> = positions.iter().map(|at| (at.topic, at.partition, at.offset, at.metadata)).collect();
+    let request = group_offsets::commit(id, &offsets);
     ask!(theirs.brokers, to, OffsetCommit, request)?.topics.iter().try_for_each(|topic| {
         topic.partitions.iter().try_for_each(|row| check("OffsetCommit", row.error_code, &topic.name))
     })
