@@ -5,8 +5,9 @@
 //! thread.
 //!
 //! The caller supplies clock and transport, so the same code asks this cluster, a cluster that is being adopted, and
-//! simulated brokers.
+//! simulated brokers. [`admin`] and [`group_offsets`] build the other requests that several services send.
 
+pub mod admin;
 mod answer;
 mod calls;
 pub mod deliveries;

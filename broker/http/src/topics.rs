@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use actix_web::web::{Json, Path};
 use actix_web::{HttpResponse, HttpResponseBuilder, delete, get, patch, post};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
+use millrace_host::admin;
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
@@ -102,18 +101,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[post("/api/v1/topics")]
 async fn create(caller: Caller, topic: Body<NewTopic>) -> Result<HttpResponse, ApiError> {
     let topic = topic.into_inner();
-    let config = |(key, value): (String, String)| {
-        CreatableTopicConfig::default()
-            .with_value(Some(configs::plain(&key, value)))
-            .with_name(StrBytes::from_string(key))
-    };
-    let wanted = CreatableTopic::default()
-        .with_name(topic_name(&topic.name))
-        .with_num_partitions(topic.partitions.unwrap_or(-1))
-        .with_replication_factor(topic.replication_factor.unwrap_or(-1))
-        .with_configs(topic.configs.into_iter().map(config).collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![wanted])
+    let values = topic.configs.iter().map(|(key, value)| (key.as_str(), configs::plain(key, value.clone())));
+    let replicas = topic.replication_factor.unwrap_or(-1);
+    let request = admin::create_topic(&topic.name, topic.partitions.unwrap_or(-1), replicas, values)
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(topic.validate_only);
     let response = caller.call(&request, 7).await?;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
+use millrace_host::admin::{Resource, alter_configs, describe_configs};
 use millrace_metadata::config::{broker_key, group_key, topic_key};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{BrokerId, ErrorCode};
@@ -14,15 +12,6 @@ use utoipa::ToSchema;
 
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
-
-/// The resource types "topic", "broker", "broker logger" and "group" in Kafka's protocol.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-const LOGGER: i8 = 8;
-const GROUP: i8 = 32;
-/// The operation codes of Kafka's `IncrementalAlterConfigs`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// One setting.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -42,7 +31,7 @@ pub async fn of_topic(caller: &Caller, name: &str) -> Result<Vec<ConfigValue>, S
     if !caller.may(Operation::DescribeConfigs, ResourceType::Topic, name) {
         return Ok(Vec::new());
     }
-    describe(caller, caller.me(), TOPIC, name).await
+    describe(caller, caller.me(), Resource::Topic, name).await
 }
 
 /// Returns every setting of this broker, or none if the caller may not read them.
@@ -50,7 +39,7 @@ pub(super) async fn of_this_broker(caller: &Caller) -> Result<Vec<ConfigValue>, 
     if !caller.may(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER) {
         return Ok(Vec::new());
     }
-    describe(caller, caller.me(), BROKER, &caller.me().to_string()).await
+    describe(caller, caller.me(), Resource::Broker, &caller.me().to_string()).await
 }
 
 /// A change of the settings of the cluster, or of one broker.
@@ -78,7 +67,7 @@ fn registered(caller: &Caller, broker: Option<i32>) -> Result<BrokerId, ServiceE
 pub fn of_broker(caller: &Caller, broker: Option<i32>) -> Reply<'_, Vec<ConfigValue>> {
     Box::pin(async move {
         let id = registered(caller, broker)?;
-        describe(caller, id, BROKER, &id.to_string()).await
+        describe(caller, id, Resource::Broker, &id.to_string()).await
     })
 }
 
@@ -93,10 +82,10 @@ pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_level
             return Err(ServiceError::bad(&format!("Unknown broker config name: {key}")));
         }
         match (configs.is_empty(), log_levels.is_empty()) {
-            (false, true) => alter(caller, caller.me(), BROKER, &name, configs, false).await?,
+            (false, true) => alter(caller, caller.me(), Resource::Broker, &name, configs, false).await?,
             (true, false) if broker.is_some() => {
                 let levels = log_levels.into_iter().map(|(logger, level)| (logger, Some(level.to_ascii_uppercase())));
-                alter(caller, id, LOGGER, &name, levels.collect(), false).await?;
+                alter(caller, id, Resource::BrokerLogger, &name, levels.collect(), false).await?;
             }
             _ => return Err(ServiceError::bad(&"name either `configs`, or `log_levels` and their `broker`")),
         }
@@ -106,12 +95,8 @@ pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_level
     })
 }
 
-async fn describe(caller: &Caller, to: BrokerId, kind: i8, name: &str) -> Result<Vec<ConfigValue>, ServiceError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_string(name.to_owned()))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+async fn describe(caller: &Caller, to: BrokerId, kind: Resource, name: &str) -> Result<Vec<ConfigValue>, ServiceError> {
+    let request = describe_configs(kind, &[name]);
     let response =
         if to == caller.me() { caller.call(&request, 4).await? } else { caller.ask(to, &request, 4).await? };
     let mut values = Vec::new();
@@ -134,7 +119,7 @@ pub async fn alter_topic(
     name: &str,
     changes: BTreeMap<String, Option<String>>,
 ) -> Result<(), ServiceError> {
-    alter(caller, caller.me(), TOPIC, name, changes, false).await
+    alter(caller, caller.me(), Resource::Topic, name, changes, false).await
 }
 
 /// Sets and removes settings of a group, or only checks them.
@@ -147,29 +132,19 @@ pub async fn alter_group(
     if let Some(key) = changes.keys().find(|key| group_key(key).is_none()) {
         return Err(ServiceError::bad(&format!("Unknown group config name: {key}")));
     }
-    alter(caller, caller.me(), GROUP, id, changes, validate_only).await
+    alter(caller, caller.me(), Resource::Group, id, changes, validate_only).await
 }
 
 async fn alter(
     caller: &Caller,
     to: BrokerId,
-    kind: i8,
+    kind: Resource,
     name: &str,
     changes: BTreeMap<String, Option<String>>,
     validate_only: bool,
 ) -> Result<(), ServiceError> {
-    let change = |(key, value): (String, Option<String>)| {
-        AlterableConfig::default()
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.map(|value| plain(&key, value)))
-            .with_name(StrBytes::from_string(key))
-    };
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_string(name.to_owned()))
-        .with_configs(changes.into_iter().map(change).collect());
-    let request =
-        IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate_only);
+    let values = changes.iter().map(|(key, value)| (key.as_str(), value.clone().map(|value| plain(key, value))));
+    let request = alter_configs(kind, name, values).with_validate_only(validate_only);
     let response =
         if to == caller.me() { caller.call(&request, 1).await? } else { caller.ask(to, &request, 1).await? };
     for result in &response.responses {

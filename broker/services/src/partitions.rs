@@ -1,16 +1,13 @@
 //! The partitions of a topic, with their offsets.
 
 use futures_util::future::join3;
-use kafka_protocol::messages::MetadataRequest;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use millrace_host::{EARLIEST, LATEST};
+use millrace_host::{EARLIEST, LATEST, admin};
 use millrace_types::{ErrorCode, TopicPartition};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::caller::Caller;
-use crate::codec::topic_name;
 use crate::error::{Reply, ServiceError};
 use crate::offsets::{Offsets, Partitions, offsets};
 use crate::tiers::{self, PartitionTiers};
@@ -135,9 +132,7 @@ fn damaged(caller: &Caller, topic: &str, partition: i32) -> Vec<[i64; 2]> {
 /// Returns the metadata of one topic. A missing topic is an error, and is not auto-created.
 pub fn metadata<'a>(caller: &'a Caller, name: &'a str) -> Reply<'a, MetadataResponseTopic> {
     Box::pin(async move {
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        let response = caller.call(&request, 12).await?;
+        let response = caller.call(&admin::metadata(&[name]), 12).await?;
         let Some(topic) = response.topics.into_iter().next() else {
             return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}")));
         };

@@ -6,9 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use millrace_host::{EARLIEST, RetryBudget, text};
+use millrace_host::{EARLIEST, RetryBudget, admin};
 use millrace_metadata::config::{
     CLEANUP_POLICY, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE,
     GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, MAX_MESSAGE_BYTES, QUEUE_GUARD_ENABLE, QUEUE_NAMES, REMOTE_STORAGE_ENABLE,
@@ -23,7 +21,6 @@ use millrace_node::group::JobCounts;
 use millrace_pools::Kind;
 use millrace_protocol::crc32c;
 use millrace_services::caller::Caller;
-use millrace_services::codec::topic_name;
 use millrace_services::configs::{alter_group, alter_topic, plain};
 use millrace_services::error::{Reply, ServiceError, StatusCode};
 use millrace_services::groups::{delete_group, is_of_other_type, set_starts};
@@ -96,12 +93,8 @@ async fn create_topic(
     if caller.node.directory.image().topic(name).is_some() {
         return Ok(false);
     }
-    let config = |(key, value): (&String, &Option<String>)| {
-        Some(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(plain(key, value.clone()?))))
-    };
-    let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
-    let topics = vec![topic.with_replication_factor(-1).with_configs(configs.iter().filter_map(config).collect())];
-    let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(validate_only);
+    let values = configs.iter().filter_map(|(key, value)| Some((key.as_str(), plain(key, value.clone()?))));
+    let request = admin::create_topic(name, partitions, -1, values).with_validate_only(validate_only);
     let response = caller.call(&request.with_timeout_ms(10_000), 7).await?;
     let created =
         response.topics.first().ok_or_else(|| ServiceError::internal("the response has no topic".to_owned()))?;

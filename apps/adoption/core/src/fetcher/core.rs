@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataRequest, RequestKind, ResponseKind};
+use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, RequestKind, ResponseKind};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
-use millrace_host::text;
+use millrace_host::admin;
 use millrace_metadata::adoption::AdoptionCommand;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Command, Image, Topic};
@@ -276,9 +275,7 @@ impl MirrorFetcher {
         if names.is_empty() {
             return;
         }
-        let topics = names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(text(name).into())));
-        let request =
-            MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
+        let request = admin::metadata(&Vec::from_iter(names));
         self.last_token += 1;
         self.refreshed = Some((self.last_token, self.now));
         self.asked.insert(self.last_token, PendingRequest::Metadata);

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use millrace_client::core::raw::Target;
-use millrace_host::{Brokers, text};
+use millrace_host::Brokers;
+use millrace_host::admin::{Resource, describe_configs};
 use millrace_metadata::config::{
     DEAD_LETTER_USER, LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, LOG_RETENTION_BYTES,
     MESSAGE_TIMESTAMP_AFTER_MAX_MS, MESSAGE_TIMESTAMP_BEFORE_MAX_MS, RETENTION_BYTES, SHARE_TOPICS, derived,
@@ -18,9 +17,6 @@ use super::topics::Cluster;
 use crate::error::{Error, Result};
 
 const API: &str = "DescribeConfigs";
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-pub(crate) const GROUP: i8 = 32;
 /// The source of a value that is set on the topic.
 const TOPIC_CONFIG: i8 = 1;
 /// The source of a value that is set on the group.
@@ -41,21 +37,21 @@ pub struct Config {
 
 /// Reads the configuration of each of `topics`, in their order, with one request.
 pub async fn configs(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> Result<Vec<Result<Config>>> {
-    let mut rows = describe(brokers, cluster, TOPIC, topics).await?;
+    let mut rows = describe(brokers, cluster, Resource::Topic, topics).await?;
     Ok(topics.iter().map(|name| read(name, rows.remove(*name))).collect())
 }
 
 /// Reads the configuration of one of the brokers.
 pub async fn broker_config(brokers: &dyn Brokers, cluster: &Cluster) -> Result<Config> {
     let name = cluster.brokers.first().map(i32::to_string).unwrap_or_default();
-    read(&name, describe(brokers, cluster, BROKER, &[&name]).await?.remove(&name))
+    read(&name, describe(brokers, cluster, Resource::Broker, &[&name]).await?.remove(&name))
 }
 
 /// Reads the values that are set on each of `groups`, in their order.
 pub(crate) async fn group_configs(brokers: &dyn Brokers, cluster: &Cluster, groups: &[&str]) -> Vec<Result<Config>> {
     let mut all = Vec::new();
     for ids in groups.chunks(ITEMS_PER_REQUEST) {
-        match describe(brokers, cluster, GROUP, ids).await {
+        match describe(brokers, cluster, Resource::Group, ids).await {
             Ok(mut rows) => {
                 for row in rows.values_mut() {
                     // The brokers set the user of the dead letters and the topics, and describe them as defaults.
@@ -79,14 +75,12 @@ pub(crate) async fn group_configs(brokers: &dyn Brokers, cluster: &Cluster, grou
 async fn describe(
     brokers: &dyn Brokers,
     cluster: &Cluster,
-    kind: i8,
+    kind: Resource,
     names: &[&str],
 ) -> Result<BTreeMap<String, DescribeConfigsResult>> {
-    let resource = DescribeConfigsResource::default().with_resource_type(kind).with_configuration_keys(None);
-    let resources = names.iter().map(|name| resource.clone().with_resource_name(text(name))).collect();
     // Brokers can have different defaults, so the values would alternate if any broker answered.
     let first = cluster.brokers.first().copied().map_or(Target::Any, Target::Broker);
-    let response = ask!(brokers, first, DescribeConfigs, DescribeConfigsRequest::default().with_resources(resources))?;
+    let response = ask!(brokers, first, DescribeConfigs, describe_configs(kind, names))?;
     Ok(response.results.into_iter().map(|row| (row.resource_name.to_string(), row)).collect())
 }
 

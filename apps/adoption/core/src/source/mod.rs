@@ -12,8 +12,8 @@ mod transaction_log;
 mod transactions;
 
 pub(crate) use self::abort::abort;
+pub(crate) use self::configs::group_configs;
 pub use self::configs::{Config, broker_config, configs};
-pub(crate) use self::configs::{GROUP, group_configs};
 pub use self::ends::{End, Ends, ends, epoch_ends};
 pub(crate) use self::groups::confirmed_offsets;
 pub use self::groups::{Committed, Group, groups, groups_in_use};

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
-use millrace_host::{Brokers, text, together};
+use millrace_host::{Brokers, admin, together};
 use millrace_metadata::Topic;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
@@ -114,9 +113,7 @@ pub async fn cluster_with_operations(brokers: &dyn Brokers) -> Result<Cluster> {
 
 /// Reads what one broker knows of `topics`.
 pub(super) async fn known_to(brokers: &dyn Brokers, broker: Target, topics: &[&str]) -> Result<Cluster> {
-    let rows = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(text(name).into())));
-    let request = MetadataRequest::default().with_topics(Some(rows.collect())).with_allow_auto_topic_creation(false);
-    read(brokers, broker, request).await
+    read(brokers, broker, admin::metadata(topics)).await
 }
 
 /// The leaders of an internal `topic`, as `broker` knows them. There are none if the user may not describe it.
@@ -142,9 +139,7 @@ pub(super) async fn confirm_coordinators(brokers: &dyn Brokers, topic: &str, bef
 
 /// Whether the user may describe the topic `name`, which need not exist.
 pub async fn may_describe(brokers: &dyn Brokers, name: &str) -> Result<bool> {
-    let rows = vec![MetadataRequestTopic::default().with_name(Some(text(name).into()))];
-    let request = MetadataRequest::default().with_topics(Some(rows)).with_allow_auto_topic_creation(false);
-    let response = ask!(brokers, Target::Any, Metadata, request)?;
+    let response = ask!(brokers, Target::Any, Metadata, admin::metadata(&[name]))?;
     Ok(response.topics.iter().all(|row| row.error_code != ErrorCode::TopicAuthorizationFailed.code()))
 }
 

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use millrace_client::core::raw::Target;
+use millrace_host::admin::{Resource, alter_configs};
 use millrace_host::text;
 use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, SHARE_TOPICS, derived};
 use millrace_types::acl::Operation;
@@ -29,7 +28,7 @@ pub(super) async fn carry(theirs: &Side<'_>, topics: &[&str], groups: &[Group], 
         let Some((own, there)) = image.group_configs().get(*id).zip(there) else { continue };
         let (keys, mut left) = differences(own, &there.values);
         for key in keys {
-            let sent = theirs.retry(async || set(theirs, id, key, own).await).await;
+            let sent = theirs.retry(async || set(theirs, id, key, &own[key]).await).await;
             left.extend(checks.ok(Condition::LeftBehind, sent).is_none().then_some(key));
         }
         checks.add(Condition::LeftBehind, left.iter().map(|key| format!("{key} of queue {id}")));
@@ -49,10 +48,8 @@ fn differences<'a>(ours: &'a Values, theirs: &'a Values) -> (Vec<&'a str>, Vec<&
     keys.into_iter().partition(|key| has_target && ours.contains_key(*key) && !key.starts_with(DEAD_LETTER_KEYS))
 }
 
-async fn set(theirs: &Side<'_>, id: &str, key: &str, values: &Values) -> Result<()> {
-    let row = AlterableConfig::default().with_name(text(key)).with_value(values.get(key).map(|value| text(value)));
-    let resource = AlterConfigsResource::default().with_resource_type(source::GROUP).with_resource_name(text(id));
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![row])]);
+async fn set(theirs: &Side<'_>, id: &str, key: &str, value: &str) -> Result<()> {
+    let request = alter_configs(Resource::Group, id, [(key, Some(text(value)))].into_iter());
     let rows = ask!(theirs.brokers, Target::Any, IncrementalAlterConfigs, request)?.responses;
     rows.iter().try_for_each(|row| source::check("AlterConfigs", row.error_code, Operation::AlterConfigs, id))
 }
