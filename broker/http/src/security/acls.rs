@@ -4,23 +4,18 @@ use std::str::FromStr;
 
 use actix_web::web::{Json, Query};
 use actix_web::{HttpResponse, delete, get, post};
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use millrace_services::error::ErrorBody;
-use millrace_types::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_client::core::admin::acls;
+use millrace_services::error::{ErrorBody, ServiceError};
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternType, Permission, WILDCARD};
 use millrace_types::{ErrorCode, UnknownName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
-
-/// The code that matches every value of a field in Kafka's ACL filters.
-const ANY: i8 = 1;
 
 /// An ACL. The names of kinds and operations are Kafka's, in any letter case.
 #[derive(Debug, Serialize, Deserialize, ToSchema, IntoParams)]
@@ -68,18 +63,19 @@ impl AclRule {
         }
     }
 
-    fn encode(&self) -> Result<AclCreation, ApiError> {
+    fn to_acl(&self) -> Result<Acl, ApiError> {
         fn parse<T: FromStr<Err = UnknownName>>(name: &str) -> Result<T, ApiError> {
             name.parse().map_err(|error| ApiError::bad(&error))
         }
-        Ok(AclCreation::default()
-            .with_principal(text(&self.principal))
-            .with_operation(parse::<Operation>(&self.operation)?.code())
-            .with_resource_type(parse::<ResourceType>(&self.resource_type)?.code())
-            .with_resource_name(text(&self.resource_name))
-            .with_resource_pattern_type(self.pattern_type.as_deref().map_or(Ok(PatternType::Literal), parse)?.code())
-            .with_host(text(self.host.as_deref().unwrap_or(WILDCARD)))
-            .with_permission_type(self.permission.as_deref().map_or(Ok(Permission::Allow), parse)?.code()))
+        Ok(Acl {
+            principal: self.principal.clone(),
+            operation: parse(&self.operation)?,
+            resource_type: parse(&self.resource_type)?,
+            resource_name: self.resource_name.clone(),
+            pattern_type: self.pattern_type.as_deref().map_or(Ok(PatternType::Literal), parse)?,
+            host: self.host.as_deref().unwrap_or(WILDCARD).to_owned(),
+            permission: self.permission.as_deref().map_or(Ok(Permission::Allow), parse)?,
+        })
     }
 }
 
@@ -98,29 +94,12 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 200, body = [AclRule]), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/acls")]
 async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
+    let RequestKind::DescribeAcls(request) = acls::describe(&AclFilter::default()) else { unreachable!() };
     let response = caller.call(&request, 3).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
-    let all = response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |acl| (resource, acl)));
-    let rules = all.filter_map(|(resource, acl)| {
-        Some(AclRule {
-            principal: acl.principal.to_string(),
-            operation: Operation::from_code(acl.operation)?.to_string(),
-            resource_type: ResourceType::from_code(resource.resource_type)?.to_string(),
-            resource_name: resource.resource_name.to_string(),
-            pattern_type: Some(PatternType::from_code(resource.pattern_type)?.to_string()),
-            host: Some(acl.host.to_string()),
-            permission: Some(Permission::from_code(acl.permission_type)?.to_string()),
-        })
-    });
-    Ok(Json(rules.collect()))
+    let all = acls::described(ResponseKind::DescribeAcls(response));
+    let all = all.map_err(|error| ServiceError::internal(error.to_string()))?;
+    Ok(Json(all.iter().map(AclRule::of).collect()))
 }
 
 /// The first 1,000 ACLs that have no effect, or probably not the intended one.
@@ -138,7 +117,8 @@ async fn warnings(caller: Caller) -> Json<Vec<AclWarning>> {
     responses((status = 204), (status = 200, body = AclWarning), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/acls")]
 async fn create(caller: Caller, rule: Body<AclRule>) -> Result<HttpResponse, ApiError> {
-    for result in caller.call(&CreateAclsRequest::default().with_creations(vec![rule.encode()?]), 3).await?.results {
+    let RequestKind::CreateAcls(request) = acls::create(&[rule.to_acl()?]) else { unreachable!() };
+    for result in caller.call(&request, 3).await?.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
         if let Some(warning) = result.error_message.filter(|message| !message.is_empty()) {
             return Ok(HttpResponse::Ok().json(AclWarning { acl: rule.into_inner(), warning: warning.to_string() }));
@@ -152,16 +132,8 @@ async fn create(caller: Caller, rule: Body<AclRule>) -> Result<HttpResponse, Api
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/acls")]
 async fn delete(caller: Caller, rule: Query<AclRule>) -> Result<HttpResponse, ApiError> {
-    let acl = rule.encode()?;
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(acl.resource_type)
-        .with_resource_name_filter(Some(acl.resource_name))
-        .with_pattern_type_filter(acl.resource_pattern_type)
-        .with_principal_filter(Some(acl.principal))
-        .with_host_filter(Some(acl.host))
-        .with_operation(acl.operation)
-        .with_permission_type(acl.permission_type);
-    for result in caller.call(&DeleteAclsRequest::default().with_filters(vec![filter]), 3).await?.filter_results {
+    let RequestKind::DeleteAcls(request) = acls::delete(&[AclFilter::from(rule.to_acl()?)]) else { unreachable!() };
+    for result in caller.call(&request, 3).await?.filter_results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
         let missing = || ApiError::missing(ErrorCode::ResourceNotFound, "there is no such ACL".to_owned());
         let deleted = result.matching_acls.first().ok_or_else(missing)?;

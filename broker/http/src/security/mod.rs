@@ -3,9 +3,3 @@
 pub(super) mod acls;
 pub(super) mod quotas;
 pub(super) mod users;
-
-use kafka_protocol::protocol::StrBytes;
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}

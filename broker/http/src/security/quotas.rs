@@ -6,13 +6,13 @@ use actix_web::web::Json;
 use actix_web::{HttpResponse, get, patch};
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use millrace_host::text;
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::quota::{EntityName, QuotaEntity};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::parameters::Body;

@@ -6,6 +6,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use millrace_host::text;
 use millrace_protocol::scram::{Keys, are_equal, salted_password};
 use millrace_server::random;
 use millrace_services::error::ErrorBody;
@@ -14,7 +15,6 @@ use millrace_types::{ErrorCode, ScramMechanism, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::login;
