@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use millrace_services::groups::{DeletedOffsets, Target, obstacle};
+use millrace_services::groups::{DeletedOffsets, LogOffsets, Target, obstacle};
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -216,9 +216,13 @@ async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Resul
         let hint = "name the topic with --topic";
         return Err(CliError::missing(format!("group {} has no committed offsets; {hint}", args.group)));
     }
-    let targets = targets(admin, args.to.target(), &partitions, &committed).await?;
+    let target = args.to.target();
+    let logs = LogOffsets::look_up(target, async |spec: OffsetSpec| find(admin, &partitions, spec).await).await?;
+    let old = |partition: &TopicPartition| committed.get(partition).map(|committed| committed.offset);
+    let targets: BTreeMap<TopicPartition, i64> =
+        partitions.iter().filter_map(|at| Some((at.clone(), logs.resolve(at, target, old(at))?.0))).collect();
     for (partition, offset) in &targets {
-        let before = committed.get(partition).map(|committed| committed.offset);
+        let before = old(partition);
         let document = json!({
             "topic": &*partition.topic,
             "partition": partition.partition,
@@ -252,27 +256,6 @@ async fn starts(admin: &Admin, path: &str) -> Result<BTreeMap<TopicPartition, Of
         Some((partition, row["offset"].as_i64().filter(|offset| *offset >= 0)?.into()))
     };
     Ok(group["offsets"].as_array().into_iter().flatten().filter_map(start).collect())
-}
-
-/// Returns the offsets to commit, each clamped between its partition's start and end offsets.
-async fn targets(
-    admin: &Admin,
-    to: Target,
-    partitions: &[TopicPartition],
-    committed: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-) -> Result<BTreeMap<TopicPartition, i64>, CliError> {
-    let starts = find(admin, partitions, OffsetSpec::Earliest).await?;
-    let ends = find(admin, partitions, OffsetSpec::Latest).await?;
-    let by_time = match to {
-        Target::Time(timestamp) => find(admin, partitions, OffsetSpec::Timestamp(timestamp)).await?,
-        _ => BTreeMap::new(),
-    };
-    let target = |partition: &TopicPartition| {
-        let log = *starts.get(partition)?..=*ends.get(partition)?;
-        let committed = committed.get(partition).map(|committed| committed.offset);
-        Some((partition.clone(), to.offset(log, committed, by_time.get(partition).copied().unwrap_or(-1))))
-    };
-    Ok(partitions.iter().filter_map(target).collect())
 }
 
 async fn find(

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join3;
-use millrace_host::{EARLIEST, LATEST, group_offsets};
+use millrace_client::OffsetSpec;
+use millrace_host::group_offsets;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::summary::{self, no_group};
-use super::target::{MEMBERS, obstacle};
+use super::target::{LogOffsets, MEMBERS, obstacle};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::lag::coordinators;
@@ -200,28 +200,23 @@ async fn resolve(
     for (topic, partition) in plan.keys() {
         wanted.entry(topic.clone()).or_default().push(*partition);
     }
-    let by_time = async {
-        match plan.values().next() {
-            Some(Target::Time(time)) => Some(offsets(caller, &wanted, *time).await),
-            _ => None,
-        }
-    };
-    let (starts, ends, by_time) =
-        join3(offsets(caller, &wanted, EARLIEST), offsets(caller, &wanted, LATEST), by_time).await;
+    // A time is the target of all partitions or of none.
+    let first = *plan.values().next().unwrap_or(&Target::Latest);
+    let find = async |spec: OffsetSpec| Ok::<_, ServiceError>(offsets(caller, &wanted, spec.wire()).await);
+    let logs = LogOffsets::look_up(first, find).await?;
     let positions = group.iter().flat_map(|group| &group.positions);
     let committed: Offsets =
         positions.filter_map(|at| Some(((at.topic.to_string(), at.partition.partition), at.committed?))).collect();
     let moved = |(key, target): ((String, i32), Target)| {
         let name = format!("{}-{}", key.0, key.1);
         let old = committed.get(&key).copied();
-        let by_time = by_time.as_ref().map_or(Some(&-1), |found| found.get(&key));
-        let (Some(start), Some(end), Some(by_time)) = (starts.get(&key), ends.get(&key), by_time) else {
+        let Some((offset, log)) = logs.resolve(&key, target, old) else {
             let message = format!("{name} has no leader, or its leader does not answer; nothing was changed");
             return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "LEADER_NOT_AVAILABLE", message));
         };
-        let offset = target.offset(*start..=*end, old, *by_time);
         // A consumer that finds its offset outside the log jumps to the end by default.
         if is_exact && target != Target::Offset(offset) {
+            let (start, end) = log.into_inner();
             let message = format!("the offset of {name} must be from {start} to {end} now; nothing was changed");
             return Err(ServiceError::new(StatusCode::CONFLICT, "OFFSET_OUT_OF_RANGE", message));
         }
