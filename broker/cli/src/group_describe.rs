@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream};
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use millrace_server::clock::Clock;
+use millrace_services::lag::Lag;
 use millrace_types::Instant;
 use serde_json::{Value, json};
 
@@ -157,20 +158,24 @@ fn print(
     rows: &[Row],
     catch_up: Option<f64>,
 ) -> Result<(), CliError> {
-    let (lag, at_least) = lag::total(rows.iter().map(Row::lag), i64::saturating_add);
-    let (seconds, seconds_at_least) = lag::total(rows.iter().map(|row| row.seconds), f64::max);
-    let at_most = rows.iter().any(|row| row.committed.is_none());
+    let part = |row: &Row| Lag {
+        records: row.lag(),
+        seconds: row.seconds,
+        at_most: row.committed.is_none(),
+        ..Lag::default()
+    };
+    let lag = Lag::total(rows.iter().map(part));
     let document = json!({
         "group": group.group,
         "state": group.state,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
-        "total_lag": lag.filter(|_| !at_least),
-        "lag": lag,
-        "lag_at_least": at_least,
-        "lag_at_most": at_most,
-        "lag_seconds": seconds,
-        "lag_seconds_at_least": seconds_at_least,
+        "total_lag": lag.all_records(),
+        "lag": lag.records,
+        "lag_at_least": lag.records_at_least,
+        "lag_at_most": lag.at_most,
+        "lag_seconds": lag.seconds,
+        "lag_seconds_at_least": lag.seconds_at_least,
         "catch_up_seconds": catch_up,
         "members": group.members.iter().map(member_json).collect::<Vec<_>>(),
         "partitions": rows.iter().map(|row| json!({
@@ -184,8 +189,8 @@ fn print(
             "member": row.member,
         })).collect::<Vec<_>>(),
     });
-    let mut total =
-        format!("lag {}  behind {}", records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
+    let count = records(lag.records, lag.at_most, lag.records_at_least);
+    let mut total = format!("lag {count}  behind {}", behind(lag.seconds, lag.at_most, lag.seconds_at_least));
     if catch_up.is_some_and(|seconds| seconds > 0.0) {
         total += &format!("  catches up in {}", age(catch_up));
     }

@@ -42,17 +42,6 @@ const fn mark(at_most: bool, at_least: bool) -> &'static str {
     }
 }
 
-/// Combines the known `parts`, and tells whether that is only a lower bound. A bound of 0 says nothing, and is unknown.
-pub(super) fn total<T: Default + PartialOrd>(
-    parts: impl Iterator<Item = Option<T>> + Clone,
-    combine: impl Fn(T, T) -> T,
-) -> (Option<T>, bool) {
-    let is_partial = parts.clone().any(|part| part.is_none());
-    let total = Some(parts.flatten().fold(T::default(), combine)).filter(|total| !is_partial || *total > T::default());
-    let at_least = is_partial && total.is_some();
-    (total, at_least)
-}
-
 /// Formats seconds as one word, with at most two units.
 pub fn age(seconds: Option<f64>) -> String {
     match seconds.map(|seconds| seconds as u64) {
@@ -66,6 +55,8 @@ pub fn age(seconds: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use millrace_services::lag::Lag;
+
     use super::*;
 
     #[test]
@@ -77,9 +68,10 @@ mod tests {
 
     #[test]
     fn an_unknown_partition_makes_a_total_a_lower_bound() {
-        let sum = |parts: [Option<i64>; 2]| total(parts.into_iter(), i64::saturating_add);
+        let sum =
+            |parts: [Option<i64>; 2]| Lag::total(parts.into_iter().map(|records| Lag { records, ..Lag::default() }));
         let sums = [[Some(3), Some(4)], [Some(7), None], [Some(0), None], [Some(0), Some(0)]].map(sum);
-        assert_eq!(sums.map(|(lag, at_least)| records(lag, false, at_least)), ["7", ">=7", "-", "0"]);
+        assert_eq!(sums.map(|lag| records(lag.records, false, lag.records_at_least)), ["7", ">=7", "-", "0"]);
         assert_eq!([false, true].map(|at_most| behind(Some(7_200.0), at_most, true)), [">=2h00m", "~2h00m"]);
     }
 }

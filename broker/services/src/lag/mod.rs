@@ -21,3 +21,5 @@ pub(crate) mod positions;
 pub(crate) mod sample;
 pub(crate) mod transactions;
 pub(crate) mod unread;
+
+pub use positions::Lag;

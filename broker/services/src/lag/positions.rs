@@ -44,20 +44,22 @@ pub struct Position {
 /// The lag in one or more partitions. `None` means unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct Lag {
+    /// The number of unread records.
     pub records: Option<i64>,
+    /// The age of the oldest of them.
     pub seconds: Option<f64>,
     /// Whether a partition has no commit, so that its member may be anywhere in the log.
-    pub(crate) at_most: bool,
+    pub at_most: bool,
     /// Whether `records` leaves out a partition whose lag is unknown.
-    pub(crate) records_at_least: bool,
+    pub records_at_least: bool,
     /// Whether `seconds` leaves out a partition whose age is unknown.
-    pub(crate) seconds_at_least: bool,
+    pub seconds_at_least: bool,
 }
 
 impl Lag {
     /// Adds up the records, and takes the greatest age. With an unknown part, the others give a lower bound, so that one
     /// partition cannot hide a group that is far behind. A bound of 0 says nothing, and is unknown.
-    pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
+    pub fn total(parts: impl Iterator<Item = Self>) -> Self {
         let mut records = 0_i64;
         let mut seconds = 0.0_f64;
         let mut at_most = false;
