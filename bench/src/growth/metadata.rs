@@ -1,16 +1,16 @@
 //! Measures a burst of Metadata requests from many clients, as happens after a broker or a client application restarts.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::TcpStream;
 use std::sync::Barrier;
 use std::time::Instant;
 
 use kafka_protocol::messages::MetadataRequest;
 use millrace_client::{ProducerConfig, ProducerRecord};
-use millrace_driver::child::failed;
 use millrace_driver::error::BenchError;
-use millrace_driver::raw::connection::encode;
+use millrace_driver::raw::connection::{CLIENT_ID, encode};
 use millrace_driver::raw::versions::METADATA;
+use millrace_kit::wire;
 
 use super::broker::{Broker, LIMIT, Setup};
 use super::table::Figure;
@@ -28,15 +28,15 @@ pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, Be
     wide_topics(size).try_for_each(|(name, partitions)| fill::topic(&mut cluster, &name, partitions, &[]))?;
     let record = ProducerRecord::to("written").partition(0).value("x");
     let load = Load::start(ProducerConfig::new(&broker.address()), record, RATE)?;
-    let request = encode(&MetadataRequest::default().with_topics(None), METADATA)?;
+    let request = encode(CLIENT_ID, &MetadataRequest::default().with_topics(None), METADATA, 0)?;
     let barrier = Barrier::new(usize::try_from(options.clients).unwrap_or(usize::MAX));
     load.begin();
     let begun = Instant::now();
     let disconnected = std::thread::scope(|scope| {
         let client = || {
-            let stream = connect(&broker.address());
+            let stream = TcpStream::connect(broker.address());
             barrier.wait();
-            exchange(&mut stream?, &request)
+            exchange(stream?, &request)
         };
         let clients: Vec<_> = (0..options.clients).map(|_| scope.spawn(client)).collect();
         clients.into_iter().map(|client| client.join().is_ok_and(|answered| answered.is_ok())).filter(|ok| !ok).count()
@@ -51,18 +51,9 @@ pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, Be
     ])
 }
 
-fn connect(address: &str) -> Result<TcpStream, BenchError> {
-    let stream = TcpStream::connect(address).map_err(failed(1, "connect to"))?;
-    stream.set_read_timeout(Some(LIMIT)).map_err(failed(1, "set up a connection to"))?;
-    Ok(stream)
-}
-
-/// Sends the request, and reads and discards its response.
-fn exchange(stream: &mut TcpStream, request: &[u8]) -> Result<(), BenchError> {
-    stream.write_all(request).map_err(failed(1, "ask"))?;
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).map_err(failed(1, "read from"))?;
-    let length = u64::from(u32::from_be_bytes(length));
-    let read = io::copy(&mut stream.take(length), &mut io::sink()).map_err(failed(1, "read from"))?;
-    if read == length { Ok(()) } else { Err(failed(1, "read all from")(io::ErrorKind::UnexpectedEof.into())) }
+/// Sends the request, and discards its response while reading it, since all responses together may not fit in memory.
+fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<()> {
+    stream.set_read_timeout(Some(LIMIT))?;
+    stream.write_all(request)?;
+    wire::copy_frame(&mut stream, &mut io::sink())
 }

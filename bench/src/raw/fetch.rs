@@ -6,7 +6,6 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use millrace_driver::error::BenchError;
 use millrace_driver::raw::Connection;
-use millrace_driver::raw::connection::{encode, set_correlation};
 use millrace_driver::raw::versions::FETCH;
 use millrace_kit::text;
 use millrace_types::{ErrorCode, Offset};
@@ -42,7 +41,6 @@ pub(crate) struct Fetcher {
     /// Partitions whose fetch offset has changed since the last request. The next incremental fetch must list them.
     moved: Vec<i32>,
     session: Option<Session>,
-    correlation: i32,
 }
 
 /// An incremental fetch session: its id, and the epoch of the next request. The id is 0 until the broker has assigned
@@ -76,7 +74,7 @@ impl Fetcher {
         in_session: bool,
     ) -> Self {
         let session = in_session.then_some(Session { id: 0, epoch: 0 });
-        Self { connection, topic: topic.to_owned(), limits, positions, moved: Vec::new(), session, correlation: 0 }
+        Self { connection, topic: topic.to_owned(), limits, positions, moved: Vec::new(), session }
     }
 
     /// Sends one Fetch request, and calls `visit` for each partition in the response. `visit` returns the partition's
@@ -86,11 +84,7 @@ impl Fetcher {
         mut visit: impl FnMut(Fetched<'_>) -> Result<Option<Offset>, BenchError>,
     ) -> Result<(), BenchError> {
         let request = self.request();
-        let mut frame = encode(&request, FETCH)?;
-        self.correlation = self.correlation.wrapping_add(1);
-        set_correlation(&mut frame, self.correlation);
-        self.connection.sender.send(&frame, &[])?;
-        let body = self.connection.receiver.receive(self.correlation)?;
+        let body = self.connection.exchange(&request, FETCH)?;
         let mut failed = None;
         let mut moved = Vec::new();
         let positions = &mut self.positions;

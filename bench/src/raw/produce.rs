@@ -5,9 +5,10 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, TopicName};
 use millrace_driver::error::BenchError;
 use millrace_driver::raw::Sender;
-use millrace_driver::raw::connection::{CLIENT_ID, encode_as, set_correlation};
+use millrace_driver::raw::connection::{CLIENT_ID, encode};
 use millrace_driver::raw::versions::PRODUCE;
 use millrace_kit::text;
+use millrace_kit::wire::set_correlation;
 
 use super::reader::{Reader, Truncated};
 use crate::load::Acks;
@@ -25,7 +26,7 @@ impl Acks {
     }
 }
 
-/// Encodes a request of the client `id`, with a batch for each partition.
+/// Encodes a request of the client `id`, with a batch for each partition. The correlation id is 0.
 pub(crate) fn request(
     id: &str,
     topic: &str,
@@ -36,7 +37,7 @@ pub(crate) fn request(
     let data = batches.into_iter().map(data).collect();
     let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(data);
     let request = ProduceRequest::default().with_acks(acks.number()).with_timeout_ms(RESPONSE_TIMEOUT_MS);
-    encode_as(id, &request.with_topic_data(vec![data]), PRODUCE)
+    encode(id, &request.with_topic_data(vec![data]), PRODUCE, 0)
 }
 
 /// An encoded Produce request without the bytes of its last batch. That batch is the last field in this API version,

@@ -7,10 +7,11 @@ use kafka_protocol::messages::InitProducerIdRequest;
 use millrace_client::record::{BatchBuilder, ProducerStamp, RecordFields};
 use millrace_driver::clock::{now_ns, pause, since, unix_ms};
 use millrace_driver::error::BenchError;
-use millrace_driver::raw::connection::{CLIENT_ID, set_correlation};
+use millrace_driver::raw::connection::CLIENT_ID;
 use millrace_driver::raw::{Connection, Sender};
 use millrace_driver::values::{Values, key};
 use millrace_driver::watched::{POLL, TIMEOUT};
+use millrace_kit::wire::set_correlation;
 use millrace_types::ErrorCode;
 
 use super::BenchTopic;

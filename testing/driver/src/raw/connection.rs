@@ -20,8 +20,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// Position of the correlation id in a request frame, after the length, the API key and the version.
-const CORRELATION_AT: usize = 8;
 
 /// The writing half of a connection.
 #[derive(Debug)]
@@ -90,13 +88,16 @@ impl Connection {
 
     /// Sends a request and waits for its response.
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, BenchError> {
-        self.correlation = self.correlation.wrapping_add(1);
-        let mut frame = encode(request, version)?;
-        set_correlation(&mut frame, self.correlation);
-        self.sender.send(&frame, &[])?;
-        let response = Bytes::copy_from_slice(self.receiver.receive(self.correlation)?);
+        let response = Bytes::copy_from_slice(self.exchange(request, version)?);
         wire::decode::<R>(response, version)
             .map_err(|error| protocol(self.address(), format!("invalid response: {error}")))
+    }
+
+    /// Like [`Connection::call`], but returns the bytes after the response's correlation id, without a copy.
+    pub fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<&[u8], BenchError> {
+        self.correlation = self.correlation.wrapping_add(1);
+        self.sender.send(&encode(CLIENT_ID, request, version, self.correlation)?, &[])?;
+        self.receiver.receive(self.correlation)
     }
 }
 
@@ -172,28 +173,19 @@ pub fn protocol(address: &str, message: impl Into<String>) -> BenchError {
     BenchError::Protocol { address: address.to_owned(), message: message.into() }
 }
 
-/// Encodes a request as a frame with its length. The correlation id is 0.
-pub fn encode<R: Request>(request: &R, version: i16) -> Result<BytesMut, BenchError> {
-    encode_as(CLIENT_ID, request, version)
-}
-
-/// Like [`encode`], with another client id.
-pub fn encode_as<R: Request>(client_id: &str, request: &R, version: i16) -> Result<BytesMut, BenchError> {
-    let frame = wire::encode(client_id, request, version, 0);
+/// Encodes a request as a frame with its length.
+pub fn encode<R: Request>(
+    client_id: &str,
+    request: &R,
+    version: i16,
+    correlation: i32,
+) -> Result<BytesMut, BenchError> {
+    let frame = wire::encode(client_id, request, version, correlation);
     frame.map_err(|error| BenchError::Options(format!("cannot encode a request: {error}")))
-}
-
-/// Writes the correlation id into a request frame.
-pub fn set_correlation(frame: &mut [u8], correlation: i32) {
-    if let Some(bytes) = frame.get_mut(CORRELATION_AT..CORRELATION_AT + 4) {
-        bytes.copy_from_slice(&correlation.to_be_bytes());
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::MetadataRequest;
-
     use super::*;
 
     /// A writer that accepts at most three bytes per call, to force short writes.
@@ -224,14 +216,5 @@ mod tests {
         assert_eq!(slow.0, b"head of itand the tail");
         write_both(&mut slow, b"", b"!").unwrap();
         assert_eq!(slow.0.last(), Some(&b'!'));
-    }
-
-    #[test]
-    fn a_frame_starts_with_its_length_key_version_and_correlation() {
-        let mut frame = encode(&MetadataRequest::default(), crate::raw::versions::METADATA).unwrap();
-        set_correlation(&mut frame, 77);
-        let length = i32::from_be_bytes(frame[..4].try_into().unwrap());
-        assert_eq!(usize::try_from(length).unwrap(), frame.len() - 4);
-        assert_eq!(frame[4..12], [0, 3, 0, 9, 0, 0, 0, 77]);
     }
 }
