@@ -9,7 +9,7 @@ use millrace_driver::child::failed;
 use millrace_driver::error::BenchError;
 use millrace_driver::owned::Folder;
 use millrace_driver::stage::Killable;
-use millrace_driver::watched::Watched;
+use millrace_driver::watched::await_brokers;
 use millrace_kit::{Launcher, Place, Signal};
 
 use crate::output::Output;
@@ -62,10 +62,7 @@ struct Started {
 impl Started {
     /// Waits until every broker answers, and knows all others.
     fn await_answers(&self) -> Result<(), BenchError> {
-        self.bootstrap.split(',').try_for_each(|bootstrap| {
-            let broker = Watched { bootstrap, topic: "", partition: 0 };
-            broker.when("a broker is missing", |cluster| Ok((cluster.brokers()? >= self.ids().len()).then_some(())))
-        })
+        self.bootstrap.split(',').try_for_each(|address| await_brokers(address, self.ids().len()))
     }
 }
 

@@ -11,7 +11,7 @@ use millrace_driver::error::BenchError;
 use millrace_driver::owned::Folder;
 use millrace_driver::process::{BrokerUse, Meter};
 use millrace_driver::raw::{Cluster, Connection};
-use millrace_driver::watched::{TIMEOUT, Watched};
+use millrace_driver::watched::{TIMEOUT, await_brokers};
 use millrace_kit::launch::{isolated, with_descriptors};
 use millrace_kit::{Launcher, Place, Signal, poll};
 
@@ -60,8 +60,7 @@ impl Broker {
             launches.iter_mut().for_each(|launch| launch.command = with_descriptors(most, &launch.command));
         }
         let broker = Self { launcher, brokers: Brokers::start(launches)?, folder };
-        let first = Watched { bootstrap: &broker.address(), topic: "", partition: 0 };
-        first.when("a broker is missing", |cluster| Ok((cluster.brokers()? == usize::from(size)).then_some(())))?;
+        await_brokers(&broker.address(), size.into())?;
         Ok(broker)
     }
 

@@ -12,6 +12,12 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling interval while waiting for a broker to reach an expected state.
 pub const POLL: Duration = Duration::from_millis(20);
 
+/// Waits until the broker at `address` reports at least `count` brokers.
+pub fn await_brokers(address: &str, count: usize) -> Result<(), BenchError> {
+    let broker = Watched { bootstrap: address, topic: "", partition: 0 };
+    broker.when("a broker is missing", |cluster| Ok((cluster.brokers()? >= count).then_some(())))
+}
+
 /// A partition to query. Each query opens a new connection, since any broker may have failed.
 #[derive(Debug, Clone, Copy)]
 pub struct Watched<'a> {
