@@ -23,10 +23,13 @@ const HEIRS: [(&str, &str); 7] = [
     ("millrace_http", "millrace_services"),
 ];
 
-/// Modules that had another name in release 0.1.3. A directive for the former name also applies to the present one.
-const RENAMED: [(&str, &str); 12] = [
+/// Modules that had another name in an earlier release. A directive for the former name also applies to the present one.
+const RENAMED: [(&str, &str); 15] = [
     ("millrace_mirror::follower", "fetcher"),
+    ("millrace_replica::keys", "tasks::keys"),
+    ("millrace_replica::queues", "tasks::queues"),
     ("millrace_replica::replica::before_gap", "before_corrupt_range"),
+    ("millrace_replica::tiering", "tasks::tiering"),
     ("millrace_replica::upkeep", "integrity"),
     ("millrace_server::calls::switchboard", "call_router"),
     ("millrace_server::follower", "file_watcher"),
@@ -39,8 +42,9 @@ const RENAMED: [(&str, &str); 12] = [
     ("millrace_storage::upkeep", "integrity"),
 ];
 
-/// Modules that have moved to the crates of applications, each with its present target.
-const MOVED: [(&str, &str); 5] = [
+/// Modules that have moved to the folders of applications, each with its present target.
+const MOVED: [(&str, &str); 6] = [
+    ("millrace_node::api::produce::schemas", "millrace_node::policy::registry"),
     ("millrace_server::mirror", "millrace_app_adoption::fetcher"),
     ("millrace_services::adoption", "millrace_app_adoption::service"),
     ("millrace_services::backup", "millrace_app_backup::service"),
@@ -93,9 +97,11 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter, String> {
         ));
     }
     let inherited: String = directives.iter().flat_map(|directive| inherited(directive)).collect();
-    let former = inherited.split(',').chain(directives.iter().copied());
-    let moved: String = former.clone().flat_map(|directive| passed_on(&MOVED, directive)).collect();
-    let renamed: String = former.filter_map(renamed).map(|directive| directive + ",").collect();
+    let mut former: Vec<&str> = inherited.split(',').chain(directives.iter().copied()).collect();
+    // Several directives can lead to one moved module. The last one counts, and that must be the most specific.
+    former.sort_by_key(|directive| directive.find('='));
+    let moved: String = former.iter().flat_map(|directive| passed_on(&MOVED, directive)).collect();
+    let renamed: String = former.into_iter().filter_map(renamed).map(|directive| directive + ",").collect();
     // The user's directives come last, so that they override the defaults for the same target.
     let text = format!("{HTTP_SERVER},{inherited}{moved}{renamed}{}", directives.join(","));
     EnvFilter::try_new(text).map_err(|error| error.to_string())
@@ -127,7 +133,7 @@ mod tests {
     fn a_filter_for_the_broker_covers_its_former_modules() {
         let of = |directive| inherited(directive).collect::<String>();
         assert_eq!(of("millrace_broker=debug"), "millrace_server=debug,millrace_http=debug,millrace_services=debug,");
-        assert_eq!(of("millrace_http::backup=off"), "millrace_app_backup::service=off,");
+        assert_eq!(of("millrace_http::backup=off"), "millrace_services::backup=off,");
         assert_eq!(of("millrace_broker::peer=trace"), "millrace_server::peer=trace,");
         assert!(of("millrace_broker::http::gate=off").contains("millrace_http::gate=off,"));
         assert_eq!(of("debug") + &of("millrace_brokers=debug"), "");
@@ -139,6 +145,13 @@ mod tests {
         for directive in ["millrace_app_registry::service=debug", "millrace_app_queues::service::bind=off"] {
             assert!(filter.contains(directive), "{filter}");
         }
+    }
+
+    #[test]
+    fn the_most_specific_directive_counts_for_a_moved_module() {
+        let filter = filter("millrace_server::mirror=debug,millrace_server=warn").expect("valid").to_string();
+        assert!(filter.contains("millrace_app_adoption::fetcher=debug"), "{filter}");
+        assert!(!filter.contains("millrace_app_adoption::fetcher=warn"), "{filter}");
     }
 
     #[test]
