@@ -78,6 +78,8 @@ pub enum Mutation {
     AcknowledgeWhenDeposed,
     /// R29: the first commit after an absence confirms the leader, although an election may be under way.
     ConfirmDuringElection,
+    /// R10: the time in which the leader has stood still counts as a follower's lag.
+    BlameFollowerForAbsence,
     /// V4: a straggler leaves the in-sync set although too few replicas remain.
     DropNeededStraggler,
     /// V6: a drained broker keeps leading.
@@ -296,6 +298,7 @@ impl Mutation {
         Self::AcknowledgeAfterAbsence,
         Self::AcknowledgeWhenDeposed,
         Self::ConfirmDuringElection,
+        Self::BlameFollowerForAbsence,
         Self::DropNeededStraggler,
         Self::LeadDegraded,
         Self::LeadWithoutCommit,

@@ -268,6 +268,19 @@ fn a_leader_answers_only_committed_records_after_an_absence() {
 }
 
 #[test]
+fn an_absence_of_the_leader_excuses_a_lag_once() {
+    let mut trio = Trio::new(3);
+    trio.stalled = Some(2);
+    // The lag reaches its limit of 10 s right after the first absence.
+    trio.run(9_900);
+    for (millis, in_sync) in [(2_000, 3), (1_500, 2)] {
+        trio.rafts[0].set_absent_at(NOW.after(Duration::from_millis(trio.now)));
+        trio.run(millis);
+        assert_eq!(trio.in_sync(), in_sync);
+    }
+}
+
+#[test]
 fn a_straggler_stays_or_returns_if_it_is_needed() {
     for min_in_sync in [2, 3] {
         let mut trio = Trio { flush: [0, 0, 400], ..Trio::new(min_in_sync) };
@@ -366,6 +379,7 @@ fn broken_rules_are_noticed() {
             (Mutation::AcknowledgeAfterAbsence, a_leader_answers_only_committed_records_after_an_absence),
             (Mutation::AcknowledgeWhenDeposed, a_leader_answers_only_committed_records_after_an_absence),
             (Mutation::ConfirmDuringElection, a_leader_answers_only_committed_records_after_an_absence),
+            (Mutation::BlameFollowerForAbsence, an_absence_of_the_leader_excuses_a_lag_once),
             (Mutation::DropNeededStraggler, a_straggler_stays_or_returns_if_it_is_needed),
             (Mutation::LeadDegraded, a_drained_replica_hands_over_and_leads_only_as_a_last_resort),
             (Mutation::SplitPair, the_lower_replica_of_a_pair_leads_after_a_cut_and_the_survivor_after_a_death),

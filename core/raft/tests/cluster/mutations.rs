@@ -60,6 +60,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::AcknowledgeAfterAbsence, Story),
     (M::AcknowledgeWhenDeposed, Story),
     (M::ConfirmDuringElection, Story),
+    (M::BlameFollowerForAbsence, Story),
     (M::DropNeededStraggler, Story),
     (M::LeadDegraded, Story),
     (M::LeadWithoutCommit, Story),

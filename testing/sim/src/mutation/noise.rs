@@ -14,6 +14,7 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::AcknowledgeAfterAbsence, Simulator),
     (Raft::AcknowledgeWhenDeposed, Simulator),
     (Raft::ConfirmDuringElection, CONSENSUS),
+    (Raft::BlameFollowerForAbsence, CONSENSUS),
 ];
 
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[

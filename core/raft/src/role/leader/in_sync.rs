@@ -139,9 +139,16 @@ impl Leader {
     /// Returns whether a replica has left or joined.
     pub(super) fn update_in_sync(&mut self, now: Instant, state: &State) -> bool {
         let end = state.log.end();
+        // A follower could not catch up while the leader was absent, so it gets a session timeout from then.
+        let excused_until = state.absent_at.after(state.settings().session_timeout);
+        let was_absent = state.absent_at != Instant::ZERO && now < excused_until;
         for (key, progress) in self.progress.iter_mut() {
-            if self.in_sync.contains(*key) {
-                progress.track(now, end);
+            if !self.in_sync.contains(*key) {
+                continue;
+            }
+            progress.track(now, end);
+            if was_absent && progress.lag_deadline(state.lag_max()) <= now {
+                progress.excuse_lag(excused_until);
             }
         }
         let leaving: Vec<ReplicaKey> = self.in_sync.members().filter(|key| self.leaves(*key, now, state)).collect();

@@ -25,6 +25,14 @@ struct Lag {
     since: Instant,
     target: Offset,
     noted: Instant,
+    /// Until when the follower may lag because the leader was absent, or [`Instant::ZERO`].
+    excused_until: Instant,
+}
+
+impl Lag {
+    const fn new(since: Instant, target: Offset, noted: Instant) -> Self {
+        Self { since, target, noted, excused_until: Instant::ZERO }
+    }
 }
 
 /// The replication progress of one replica, as its leader tracks it.
@@ -214,8 +222,8 @@ impl Progress {
         let matched = self.matched.unwrap_or(Offset::MIN);
         self.lag = match self.lag {
             _ if matched >= end => None,
-            None => Some(Lag { since: now, target: end, noted: now }),
-            Some(lag) if matched >= lag.target => Some(Lag { since: lag.noted, target: end, noted: now }),
+            None => Some(Lag::new(now, end, now)),
+            Some(lag) if matched >= lag.target => Some(Lag::new(lag.noted, end, now)),
             Some(lag) => Some(lag),
         };
     }
@@ -229,7 +237,18 @@ impl Progress {
     /// Returns the time at which the replica's lag reaches `lag_max`, or `NEVER` if it is caught up (rule R10).
     #[mutation(KeepLagging => Instant::NEVER)]
     pub(super) fn lag_deadline(&self, lag_max: Duration) -> Instant {
-        self.lag.map_or(Instant::NEVER, |lag| lag.since.after(lag_max))
+        self.lag.map_or(Instant::NEVER, |lag| lag.since.after(lag_max).max(lag.excused_until))
+    }
+
+    /// Lets the replica lag `until` a time. This works once for each offset that it has to reach, so that a leader
+    /// which is absent again and again still removes a replica that does not advance.
+    #[mutation(BlameFollowerForAbsence)]
+    pub(super) fn excuse_lag(&mut self, until: Instant) {
+        if let Some(lag) = &mut self.lag
+            && lag.excused_until == Instant::ZERO
+        {
+            lag.excused_until = until;
+        }
     }
 
     /// Whether the replica's log matches the leader's up to the replica's log start offset.
