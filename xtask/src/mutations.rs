@@ -39,7 +39,7 @@ const FINDERS: &[(&str, &str, &[&str])] = &[
     ("mirror", "millrace_mirror", &[]),
     ("tier", "millrace_tier", &[]),
     ("backup", "millrace_backup", &[]),
-    ("sim", "seeds", &["broken_rules_of_restores", "--include-ignored"]),
+    ("sim", "seeds", &["broken_rules_of_restores", "a_long_stall_loses", "--include-ignored"]),
 ];
 
 /// Prefix that a test prints before the name of a mutation that it has caught.

@@ -313,6 +313,7 @@ fn reach_every_case(profile: Profile) {
 }
 
 #[test]
+#[expect(clippy::print_stdout, reason = "`cargo xtask mutations` reads the line")]
 fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
     let is_stall = |seed: &u64| {
         let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Noise, Kinds::All);
@@ -322,7 +323,9 @@ fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
         let report = mutation::with_broken(Some("SendAnswerFromBeforeStall"), || run(*seed, Profile::Noise));
         report.unwrap().violation.is_some()
     };
-    passes((0..).filter(is_stall).take(5).find(is_noticed).unwrap(), Profile::Noise);
+    let seed = (0..).filter(is_stall).take(5).find(is_noticed).unwrap();
+    passes(seed, Profile::Noise);
+    println!("noticed SendAnswerFromBeforeStall: seed {seed} of --noise");
 }
 
 #[test]
