@@ -129,6 +129,11 @@ impl PartitionFacts {
         }
     }
 
+    /// Whether the broker has a new data directory, and no record in it.
+    pub(super) fn is_emptied(&self, id: BrokerId) -> bool {
+        self.wiped.contains(&id) && self.reports.get(&id).is_some_and(|report| report.log_end == 0)
+    }
+
     /// The number of voters that elect a leader and commit a record.
     pub(super) fn majority(&self) -> usize {
         self.voters().len() / 2 + 1

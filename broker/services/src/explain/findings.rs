@@ -236,7 +236,8 @@ impl<'a> Findings<'a> {
         let assignment = &self.partition.assignment;
         let topics = std::slice::from_ref(&self.topic.name);
         self.say(unmovable.summary("it") + ".");
-        let has_survivor = assignment.involved().any(|id| assignment.has_replica(id) && self.topic.is_running(id));
+        let survives = |id| assignment.has_replica(id) && self.topic.is_running(id) && !self.partition.is_emptied(id);
+        let has_survivor = assignment.involved().any(survives);
         if unmovable.reason != Reason::NoLeader {
             self.advise(unmovable.advice(topics));
         } else if !has_survivor {

@@ -9,6 +9,7 @@ use millrace_types::{BrokerId, DirectoryId};
 use super::facts::BrokerFacts;
 use super::*;
 use crate::mirrors::{MirrorFacts, MirrorProgress, MirrorState};
+use crate::unmovable::{Reason, Unmovable};
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
@@ -325,6 +326,31 @@ fn a_restore_is_advised_only_if_no_replica_has_records() {
         (|s| wiped(s.behind(3, 50_000)), Health::Unavailable, "and it has 0", &["topic restore t --replace", "!force"]),
         (wiped, Health::Unavailable, "and it has 1", &["--voters 3 ", "!topic restore"]),
         (|s| wiped(s.stop(3)), Health::Unavailable, "and it has 0", &["Start broker 3.", "!topic restore"]),
+        (|s| wiped(s.moving(None).behind(3, 50_000)), Health::Unavailable, "and it has 0", &["topic restore t"]),
+        (
+            |s| wiped(s.moving(None).voters(4, 0, &[1, 2, 3, 4]).behind(3, 50_000)),
+            Health::Unavailable,
+            "and it has 1",
+            &["--voters 4 ", "!topic restore"],
+        ),
+    ]);
+}
+
+#[test]
+fn an_empty_replica_is_no_way_on_for_a_partition_that_cannot_move() {
+    fn stuck(fixture: &mut Fixture) -> &mut Fixture {
+        let operation = (9, "heal");
+        fixture.partition.unmovable =
+            Some(Unmovable { broker: BrokerId(1), reason: Reason::NoLeader, operation, may_decommission: true });
+        fixture.witness().stop(1).depose()
+    }
+    fn emptied(fixture: &mut Fixture) -> &mut Fixture {
+        fixture.partition.wiped = ids(&[2]);
+        stuck(fixture.behind(2, 50_000))
+    }
+    check(&[
+        (stuck, Health::Unavailable, "an election", &["!topic delete"]),
+        (emptied, Health::Unavailable, "and it has 1", &["Start broker 1.", "topic delete t`"]),
     ]);
 }
 

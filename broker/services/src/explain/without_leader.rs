@@ -36,7 +36,7 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
         };
         findings.wait(Health::Unavailable, &awaited);
         advise_force(findings, &able);
-        advise_restore(findings);
+        advise_restore(findings, &able);
     } else if let Some(cut) = cuts.first().filter(|_| candidates.all(|id| supporters(id) < majority)) {
         findings.wait(Health::Unavailable, cut);
     } else if able.iter().filter(|id| !is_corrupt(id)).count() < majority {
@@ -93,12 +93,13 @@ fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
 }
 
 /// Names the way on if all replicas have lost their disks. An only replica returns from the store by itself (rule B22).
-fn advise_restore(findings: &mut Findings<'_>) {
+fn advise_restore(findings: &mut Findings<'_>, able: &[BrokerId]) {
     let partition = findings.partition;
     let assignment = &partition.assignment;
-    let is_lost =
-        |id: &BrokerId| partition.wiped.contains(id) && partition.reports.get(id).is_some_and(|one| one.log_end == 0);
-    if assignment.reassignment.is_none() && assignment.replicas.len() > 1 && assignment.replicas.iter().all(is_lost) {
+    let are_all_lost = assignment.replicas.len() > 1 && assignment.replicas.iter().all(|id| partition.is_emptied(*id));
+    // The target of a move may have become a voter, and can then be forced to go on.
+    let has_survivor = able.iter().any(|id| assignment.has_replica(*id));
+    if are_all_lost && !has_survivor {
         findings.advise(String::from(
             "Only if all old disks are lost for good: first recover the topic's partitions that still have a replica. \
              Stop its clients, run `millrace backup create --accept-loss`, and then `millrace topic restore TOPIC \
