@@ -237,8 +237,9 @@ impl Survey {
                 leader.take_if(|_| is_electing);
                 let health = survey.note_partition(&brokers, topic, at, assignment, leader, is_electing);
                 survey.note_spread(&image, topic, assignment);
-                // The cluster raises its internal topics by itself.
-                if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
+                // The cluster raises its internal topics by itself, and no rebalance copies from a broker that is down.
+                let may_grow = holders > 1 && !topic.internal;
+                if may_grow && matches!(assignment.target_replicas(), [only] if !brokers.down.contains(only)) {
                     survey.note(Problem::SingleCopy(holders), topic);
                 }
                 if health > survey.health(&topic.name) {
