@@ -34,7 +34,7 @@ impl AppendRequest {
     }
 }
 
-/// What the answer needs to know of an entry. It is noted before the append, which takes the entry.
+/// Describes an entry for the answer. The replica builds it first, because the append consumes the entry.
 #[derive(Debug, Clone, Copy)]
 enum Content {
     Records {

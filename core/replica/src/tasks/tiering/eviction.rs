@@ -24,7 +24,7 @@ pub(super) enum Eviction {
     Secured(Offset),
 }
 
-/// What an eviction needs next.
+/// The next step of an eviction.
 #[derive(Debug)]
 pub(super) enum Step {
     WaitUntil(Instant),
