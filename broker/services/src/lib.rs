@@ -12,7 +12,7 @@
 //! services.
 //!
 //! - A service reaches the state that it keeps between requests through `Caller::state`.
-//! - Fetches, produces and offset lookups go through `apps/host/`, which also decides when each retry happens.
+//! - Fetches, produces and offset lookups go through `core/host/`, which also decides when each retry happens.
 //! - A `ServiceError` has an HTTP status, because errors travel in that form between brokers and to the command line.
 
 #![forbid(unsafe_code)]

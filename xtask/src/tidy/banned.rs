@@ -8,7 +8,6 @@ use super::source::Source;
 const CORES: &[&str] = &[
     "protocol/",
     "core/",
-    "apps/host/",
     "apps/adoption/core/",
     "apps/backup/core/",
     "client/src/core/",

@@ -21,7 +21,7 @@ const CORES: &[&str] = &[
     "core/replica",
     "core/cluster",
     "core/node",
-    "apps/host",
+    "core/host",
     "apps/adoption/core",
     "apps/backup/core",
 ];
