@@ -5,17 +5,21 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "interface")]
 mod commands;
+#[cfg(feature = "interface")]
 mod routes;
 pub mod service;
 
 use futures_util::future::LocalBoxFuture;
-use millrace_cli::app::{AppCommand, Commands, Task};
-use millrace_http::app::Routes;
-use millrace_http::route::Route;
 use millrace_metadata::config::Application;
 use millrace_services::app::{BackgroundTask, Service};
 use millrace_services::caller::Caller;
+#[cfg(feature = "interface")]
+use {
+    millrace_cli::app::{AppCommand, Commands, Task},
+    millrace_http::{app::Routes, route::Route},
+};
 
 /// The application, as the binary registers it.
 pub struct App;
@@ -34,6 +38,7 @@ impl Service for App {
     }
 }
 
+#[cfg(feature = "interface")]
 impl Routes for App {
     fn routes(&self) -> Vec<Route> {
         routes::routes()
@@ -44,6 +49,7 @@ impl Routes for App {
     }
 }
 
+#[cfg(feature = "interface")]
 impl Commands for App {
     fn commands(&self) -> Vec<AppCommand> {
         vec![AppCommand::new(

@@ -5,22 +5,24 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "interface")]
 mod commands;
+#[cfg(feature = "interface")]
 mod routes;
 pub mod service;
 
-use std::sync::Arc;
-
-use millrace_cli::app::{self, AppCommand, Commands};
-use millrace_cli::schemas::SchemaClient;
-use millrace_http::app::Routes;
-use millrace_http::dialect::Dialect;
-use millrace_http::route::Route;
 use millrace_metadata::config::Application;
-use millrace_server::state::ServerState;
 use millrace_services::app::{BackgroundTask, Schemas, Service};
 use millrace_services::caller::{Caller, Question};
-use millrace_services::host::Task;
+#[cfg(feature = "interface")]
+use {
+    millrace_cli::app::{self, AppCommand, Commands},
+    millrace_cli::schemas::SchemaClient,
+    millrace_http::{app::Routes, dialect::Dialect, route::Route},
+    millrace_server::state::ServerState,
+    millrace_services::host::Task,
+    std::sync::Arc,
+};
 
 /// The application, as the binary registers it.
 pub struct App;
@@ -43,6 +45,7 @@ impl Service for App {
     }
 }
 
+#[cfg(feature = "interface")]
 impl Routes for App {
     fn routes(&self) -> Vec<Route> {
         routes::routes()
@@ -63,6 +66,7 @@ impl Routes for App {
     }
 }
 
+#[cfg(feature = "interface")]
 impl Commands for App {
     fn commands(&self) -> Vec<AppCommand> {
         vec![AppCommand::new(
