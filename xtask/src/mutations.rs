@@ -21,6 +21,7 @@ const RULES: &[(&str, &str)] = &[
     ("mirror", "apps/adoption/core/src/mutation.rs"),
     ("tier", "core/tier/src/mutation.rs"),
     ("backup", "apps/backup/core/src/mutation.rs"),
+    ("registry", "apps/registry/src/mutation.rs"),
 ];
 
 /// The test runs that have to catch the mutations. Each is the name of a crate, the name of its test program, and the

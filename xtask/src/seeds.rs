@@ -37,6 +37,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--carry", in_gate: 8, help: Some("Restore or promote a job queue") },
     Kind { option: "--degraded", in_gate: 4, help: Some("Give one broker or one link a lasting fault") },
     Kind { option: "--noise", in_gate: 4, help: Some("Let brokers stall and sleep, and cut links briefly") },
+    Kind { option: "--services", in_gate: 15, help: Some("Use the registry, the health and other services") },
     Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];
 

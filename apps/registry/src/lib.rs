@@ -7,6 +7,7 @@
 
 #[cfg(feature = "interface")]
 mod commands;
+pub mod mutation;
 #[cfg(feature = "interface")]
 mod routes;
 pub mod service;

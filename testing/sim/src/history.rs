@@ -17,6 +17,7 @@ use crate::invariant::noise::Quiet;
 use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
+use crate::invariant::registered::Registered;
 use crate::invariant::watched::Missed;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
 use crate::ledger::{KeyLog, Ledger};
@@ -91,6 +92,8 @@ pub struct History {
     pub service: Service,
     /// The expectations of a run with noise.
     pub noise: Quiet,
+    /// The answers of the schema registry.
+    pub registered: Registered,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

@@ -80,6 +80,9 @@ struct Arguments {
     /// Simulate clusters with stalls, short outages of the network and sleeps, to which they must not react.
     #[arg(long, group = "kind")]
     noise: bool,
+    /// Simulate clusters whose users call the registry, the health and other services.
+    #[arg(long, group = "kind")]
+    services: bool,
     /// Simulate clusters with all features that need no second cluster.
     #[arg(long, group = "kind")]
     everything: bool,
@@ -158,6 +161,7 @@ impl Arguments {
             None if self.carry => Profile::Carry,
             None if self.degraded => Profile::Degraded,
             None if self.noise => Profile::Noise,
+            None if self.services => Profile::Services,
             None if self.everything => Profile::Everything,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),

@@ -23,6 +23,8 @@ mod restore;
 #[cfg(feature = "mutations")]
 mod security;
 #[cfg(feature = "mutations")]
+mod services;
+#[cfg(feature = "mutations")]
 mod share;
 #[cfg(feature = "mutations")]
 mod table;
@@ -139,6 +141,8 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         };
         let run = || millrace_backup::mutation::with_broken(named(name, restore::BACKUP.iter().copied()), run);
         let run = || millrace_mirror::mutation::with_broken(named(name, adoption::MIRROR.iter().copied()), run);
+        let registry = named(name, services::REGISTRY.iter().copied());
+        let run = || millrace_app_registry::mutation::with_broken(registry, run);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
         let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
         let run = || millrace_raft::mutation::with_broken(raft, run);
@@ -162,7 +166,8 @@ mod tests {
 
     /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
     /// `coordinator` are left out, because the simulator breaks only some of their rules.
-    const LISTS: [&str; 8] = [
+    const LISTS: [&str; 9] = [
+        include_str!("../../../apps/registry/src/mutation.rs"),
         include_str!("../../../apps/backup/core/src/mutation.rs"),
         include_str!("../../../apps/adoption/core/src/mutation.rs"),
         include_str!("../../../core/tier/src/mutation.rs"),

@@ -16,6 +16,7 @@ mod noise;
 mod profile;
 mod restore;
 mod security;
+mod services;
 mod share;
 mod tiered;
 mod upgrade;
@@ -34,6 +35,7 @@ pub use noise::Noise;
 pub use profile::Profile;
 pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
+pub use services::ServicesOptions;
 pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 pub use upgrade::{LAST_LEVEL, SLOW_LETTERS, SLOW_WORKERS, UPGRADING_DIGITS, UpgradeOptions};
@@ -171,6 +173,8 @@ pub struct Options {
     pub degraded: Option<DegradedOptions>,
     /// The upgrade of a cluster with all features, and its further actors; `None` if the run has none.
     pub upgrade: Option<UpgradeOptions>,
+    /// The users of the registry and of the health; `None` if the run has none.
+    pub services: Option<ServicesOptions>,
 }
 
 impl Options {
@@ -229,6 +233,7 @@ impl Options {
             Profile::Carry => options.draw_carry(rng, kinds),
             Profile::Degraded => options.draw_degraded(rng),
             Profile::Noise => options.draw_noise(rng),
+            Profile::Services => options.draw_services(rng),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
         options.fail_in_passing(rng.clone());
@@ -338,6 +343,7 @@ impl Options {
             restore: None,
             degraded: None,
             upgrade: None,
+            services: None,
         }
     }
 

@@ -49,6 +49,7 @@ const NAMED: &[Profile] = &[
     Profile::Carry,
     Profile::Degraded,
     Profile::Noise,
+    Profile::Services,
     Profile::Everything,
 ];
 
@@ -226,6 +227,14 @@ fn slow_jobs_work_in_the_first_seeds() {
 }
 
 #[test]
+fn the_services_work_in_the_first_seeds() {
+    for seed in 1..8 {
+        passes(seed, Profile::Services);
+    }
+    assert_eq!(checked(0, Profile::Services), run(0, Profile::Services), "the runs of one seed differ");
+}
+
+#[test]
 fn one_run_has_all_features() {
     let counts = checked(0, Profile::Everything).counts;
     let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
@@ -274,9 +283,8 @@ fn lost_clusters_are_restored_in_the_first_seeds() {
 #[test]
 #[ignore = "takes minutes; `cargo xtask mutations` runs it"]
 #[expect(clippy::print_stdout, reason = "that command reads the lines")]
-fn broken_rules_of_restores_adoptions_and_journals_are_noticed() {
-    let kinds = [(Profile::Restore, "--restore"), (Profile::Adoption, "--adoption"), (Profile::Journals, "--journals")];
-    for (profile, option) in kinds {
+fn broken_rules_of_restores_adoptions_journals_and_services_are_noticed() {
+    for profile in [Profile::Restore, Profile::Adoption, Profile::Journals, Profile::Services] {
         let rules = mutation::all().into_iter();
         let mut unbroken = BTreeMap::new();
         for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
@@ -285,7 +293,7 @@ fn broken_rules_of_restores_adoptions_and_journals_are_noticed() {
                 Sweep { seeds: 0..400, profile, kinds: Kinds::All, trace: false, threads: 2, go_on: false, mutation };
             let found = sweep.first_notice(&mut unbroken).unwrap();
             let (seed, _) = found.unwrap_or_else(|| panic!("{} survives", rule.name));
-            println!("noticed {}: seed {seed} of {option}", rule.name);
+            println!("noticed {}: seed {seed} of{}", rule.name, profile.arguments());
         }
     }
 }

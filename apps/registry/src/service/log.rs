@@ -13,6 +13,7 @@ use bytes::Bytes;
 use millrace_host::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_metadata::config::FLUSH_MESSAGES;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_schemas::registry::{Code, Position, Record};
 use millrace_services::caller::Caller;
@@ -151,8 +152,7 @@ impl Log {
         let empty = BatchBuilder::new(self.broker.host.now().wall, Codec::None);
         let batch = records.iter().fold(empty, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
         let batch = batch.build().map_err(|error| Refusal::of(Code::Log, error.to_string()))?;
-        // The base offset is the first field of a batch, and the checksum does not cover it.
-        let batch = [&at.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat();
+        let batch = self.only_at(at, &batch);
         let brokers = &CallerClient::new(&self.broker);
         let leaders = &|_: &str, _| Some(self.leader);
         let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
@@ -166,6 +166,15 @@ impl Log {
             }
             _ => Err(Refusal::uncertain(failure.reason())),
         }
+    }
+
+    /// Returns a copy of `batch` that the replica takes only if its log ends at `at`.
+    #[mutation(AppendBehindUnseenChange => {
+        let own = self.broker.node.directory.partition(&TopicPartition::new(self.topic, 0));
+        with_base_offset(batch, own.map_or(at, |view| view.log.log_end()))
+    })]
+    fn only_at(&self, at: Offset, batch: &[u8]) -> Vec<u8> {
+        with_base_offset(batch, at)
     }
 
     /// Converts the failure of a read.
@@ -182,4 +191,9 @@ impl Log {
             _ => Refusal::unavailable(failure.reason()),
         }
     }
+}
+
+/// The base offset is the first field of a batch, and the checksum does not cover it.
+fn with_base_offset(batch: &[u8], offset: Offset) -> Vec<u8> {
+    [&offset.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat()
 }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_metadata::config::{CONFLUENT_KEY_SUBJECT_NAME_STRATEGY, CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY};
+use millrace_mutation::mutation;
 use millrace_schemas::format::Encoder;
 use millrace_schemas::registry::{Choice, Query, RegistryError, ResponseOptions};
 use millrace_services::caller::Caller;
@@ -100,7 +101,7 @@ pub fn answer(
             let access = access(caller);
             worker.ask(move |view| view.read(&query, options, &access).map(|found| form.render(found)))
         };
-        if query.is_lasting()
+        if needs_no_news(&query)
             && let Ok(found) = ask(query.clone()).await?
         {
             return Ok(found);
@@ -108,6 +109,11 @@ pub fn answer(
         catch_up(caller, worker).await?;
         ask(query).await?.map_err(|error| refusal(caller, error))
     })
+}
+
+#[mutation(ListFromOldState => true)]
+fn needs_no_news(query: &Query) -> bool {
+    query.is_lasting()
 }
 
 /// The key of a topic that sets the strategy of `part`.

@@ -36,7 +36,7 @@ use crate::accounts::initial_users;
 use crate::options::{SecurityOptions, TieredOptions};
 
 /// The name of the listener that clients connect to.
-pub(super) const LISTENER: &str = "PLAINTEXT";
+pub const LISTENER: &str = "PLAINTEXT";
 
 /// How a broker finds its cluster. Each variant stands for a choice of command-line flags.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{Address, ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
 use millrace_replica::ConnectionId;
+use millrace_services::host::Requester;
 use millrace_types::SecurityProtocol;
 
 use super::boot::LISTENER;
@@ -44,6 +45,16 @@ impl Process {
         let hosted = HostedConnection::new(id, origin, Arc::clone(&self.services.context.front));
         self.connections.insert(id, Client { hosted, frames: VecDeque::new(), tap });
         true
+    }
+
+    /// Serves one request of the broker's own services, as if it had arrived on `link`.
+    pub fn serve_own(&mut self, port: &mut Port<'_>, link: u64, requester: Requester, frame: Bytes) {
+        let id = ConnectionId(link);
+        let Requester { principal, host } = requester;
+        let origin = Origin { principal, is_local: true, ..Origin::plaintext(Arc::from(LISTENER), host) };
+        let hosted = HostedConnection::new(id, origin, Arc::clone(self.front()));
+        self.connections.insert(id, Client { hosted, frames: VecDeque::new(), tap: None });
+        self.frame(port, link, frame);
     }
 
     /// Handles a request frame that has arrived on `link`.

@@ -14,7 +14,7 @@ mod tap;
 
 use std::sync::Arc;
 
-pub use boot::{Cluster, Entry, Start, host, start};
+pub use boot::{Cluster, Entry, LISTENER, Start, host, start};
 use bytes::Bytes;
 pub use clock::Clock;
 pub use echo::NOBODY;

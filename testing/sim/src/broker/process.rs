@@ -9,6 +9,7 @@ use millrace_cluster::join::Member;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, PeerAddress};
+use millrace_node::FrontState;
 use millrace_node::coordinator::CoordinatorId;
 use millrace_node::host::{
     Address, HostedConnection, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage,
@@ -16,7 +17,8 @@ use millrace_node::host::{
 use millrace_node::metadata_core::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, PartitionView, ReplicaKind};
-use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_dir};
+use millrace_services::caller::Caller;
+use millrace_storage::{DataDir, Disk, ProducerSummary, StorageJob, remove_partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 use uuid::Uuid;
 
@@ -43,6 +45,8 @@ pub struct Process {
     orphans: Orphans,
     is_stopped: bool,
     pub(super) services: Services,
+    /// The broker as the user of its own services, in runs that have them.
+    pub caller: Option<Caller>,
     pub(super) metadata: HostedMetadata,
     /// The sessions with the other brokers; `None` for a single broker.
     pub(super) sessions: Option<HostedSessions>,
@@ -76,6 +80,7 @@ impl Process {
             orphans,
             is_stopped: false,
             services,
+            caller: None,
             metadata,
             sessions,
             partitions,
@@ -185,6 +190,18 @@ impl Process {
         &self.services.context.front.directory
     }
 
+    /// Returns the state that the request handlers and the services share.
+    #[must_use]
+    pub const fn front(&self) -> &Arc<FrontState> {
+        &self.services.context.front
+    }
+
+    /// Returns the data directory.
+    #[must_use]
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(self.data_dir.disk())
+    }
+
     /// Returns the id of the cluster that the data directory belongs to.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
@@ -220,6 +237,16 @@ impl Process {
     #[must_use]
     pub fn has_session(&self, broker: BrokerId) -> bool {
         self.services.reachable.contains_key(&broker)
+    }
+
+    /// Returns each registered broker, with its data directory if it is this one or has a session with it.
+    #[must_use]
+    pub fn reachable_directories(&self) -> Vec<(BrokerId, Option<DirectoryId>)> {
+        let directory_of = |broker: BrokerId| match self.services.reachable.get(&broker) {
+            Some(peer) => Some(peer.key.directory),
+            None => (broker == self.broker()).then(|| self.key().directory),
+        };
+        self.image().brokers().keys().map(|broker| (*broker, directory_of(*broker))).collect()
     }
 
     /// Whether a session lacks one of its connections. It ends if the connection stays away for too long.

@@ -72,6 +72,7 @@ pub mod reads;
 pub mod reassigned;
 pub mod recovering;
 pub mod recreated;
+pub mod registered;
 pub mod remote;
 pub mod removed;
 pub mod replayed;

@@ -10,7 +10,7 @@ use millrace_storage::mutation::Mutation as Storage;
 use super::Catcher::{self, Simulator, Test};
 use super::{
     Profile, Rule, adoption, corruption, degraded, exactly_once, full_disk, journals, keys, membership, noise, restore,
-    security, share, tiered,
+    security, services, share, tiered,
 };
 
 pub(super) fn all() -> Vec<Rule> {
@@ -64,6 +64,7 @@ pub(super) fn all() -> Vec<Rule> {
         .chain(only_in(Profile::Noise, noise::RAFT))
         .chain(only_in(Profile::Noise, noise::CLUSTER))
         .chain(only_in(Profile::Noise, noise::NODE))
+        .chain(only_in(Profile::Services, services::REGISTRY))
         .collect()
 }
 

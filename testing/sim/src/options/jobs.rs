@@ -32,9 +32,9 @@
 //! - In runs with faults, it elects preferred leaders while the partitions of jobs, dead letters and the coordinator
 //!   are reassigned.
 //!
-//! These runs also have workers that act like HTTP workers: they are no members of the group, and hold each job by a
-//! *lease*, a lock that they renew. The simulator does not run the broker's services, which serve HTTP workers and the
-//! `millrace queue` commands. It sends the requests that those services would send.
+//! These runs also have HTTP workers, for which the brokers run their services. They are no members of the group, and
+//! hold each job by a *lease*, a lock that they renew. The operator sends the requests of the `millrace queue` commands
+//! itself, since its checks need the outcome of each.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ pub struct JobsOptions {
     pub backoff_ms: u64,
     /// The number of workers.
     pub workers: u64,
-    /// The number of further workers, which hold their jobs by leases like those over HTTP.
+    /// The number of further workers, which hold their jobs by leases over HTTP.
     pub holders: u64,
     /// The number of partitions with which the topic is created.
     pub partitions: i32,
@@ -219,7 +219,7 @@ impl Options {
         let rng = &mut SeededRng::new(!seed);
         own.is_wide = true;
         own.command_percent = 50;
-        // Each take has its own connections, and a store is swept often. Long runs would have too many events.
+        // Each take is several requests, and a store is swept often. Long runs would have too many events.
         own.holders = if own.longest_ms < HOURS_MS { rng.pick(&[0, 1, 1, 2]) } else { 0 };
         own.has_store = own.longest_ms < MINUTES_MS && rng.chance(35);
         // One member stays, since only members bring a deleted group back.

@@ -42,6 +42,8 @@ pub enum Profile {
     Degraded,
     /// A cluster whose brokers stall and sleep, and whose network has short outages.
     Noise,
+    /// A cluster whose users call the registry, the health and other services.
+    Services,
     /// A cluster with all features that need no second cluster.
     Everything,
 }
@@ -70,6 +72,7 @@ impl Profile {
             Self::Carry => " --carry".to_owned(),
             Self::Degraded => " --degraded".to_owned(),
             Self::Noise => " --noise".to_owned(),
+            Self::Services => " --services".to_owned(),
             Self::Everything => " --everything".to_owned(),
         }
     }

@@ -97,6 +97,7 @@ impl World {
         self.seat_share_workers();
         self.seat_slow_workers();
         self.seat_key_users();
+        self.start_service_users();
         if has_operator && self.options.cluster.moves_ms == 0 {
             // The administrator has the first seat, and nothing left to do.
             self.dismiss(0);

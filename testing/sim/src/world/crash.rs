@@ -161,6 +161,7 @@ impl World {
         self.with_process(at, Process::begin);
         self.start_fetcher(at);
         self.start_backups(at);
+        self.start_services(at);
     }
 
     /// Checks the step in which a replica has stopped.

@@ -10,6 +10,7 @@ use millrace_cluster::Directory;
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_mirror::host::FenceLock;
 use millrace_node::{Answer, Call};
+use millrace_tier::{Lane, Outcome, Request};
 use millrace_types::{ErrorCode, Now};
 
 use super::World;
@@ -57,8 +58,18 @@ impl Host {
     }
 
     pub(super) async fn send(&self, call: Call) -> Answer {
-        let process = self.process;
-        let answer = self.handle.wait(move |world, promise| {
+        self.handle.call(self.process, call).await
+    }
+
+    pub(super) async fn send_command(&self, command: Command) -> CommandResult {
+        self.handle.submit(self.process, command).await
+    }
+}
+
+impl Handle {
+    /// Calls a core of `process` in the broker's own name.
+    pub(super) async fn call(&self, process: u64, call: Call) -> Answer {
+        let answer = self.wait(move |world, promise| {
             let (Some(at), token) = (world.machine_of(process), world.history.tick()) else { return };
             if matches!(call, Call::Partition(..)) && world.has_problem() {
                 // The next copy may be under way before the follower learns of this one.
@@ -70,11 +81,44 @@ impl Host {
         answer.await
     }
 
-    pub(super) async fn send_command(&self, command: Command) -> CommandResult {
-        match self.send(Call::Metadata(command)).await {
+    /// Lets `process` change the metadata.
+    pub(super) async fn submit(&self, process: u64, command: Command) -> CommandResult {
+        match self.call(process, Call::Metadata(command)).await {
             Answer::Metadata(result) => result,
             other => CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, format!("{other:?}"))),
         }
+    }
+
+    /// Starts a call of the remote store by `process`.
+    pub(super) fn start_store_call(&self, process: u64, call: millrace_tier::Call) {
+        self.act(move |world| {
+            if let Some(at) = world.machine_of(process) {
+                world.call_store(at, process, call);
+            }
+        });
+    }
+
+    /// Sends `request` to the remote store at once, and looks for the outcome at growing intervals.
+    pub(super) fn store(&self, process: u64, request: Request) -> Boxed<'static, Outcome> {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let call = millrace_tier::Call::new(Lane::Control, request, move |outcome| drop(sender.send(outcome)));
+        self.start_store_call(process, call);
+        let handle = self.clone();
+        Box::pin(async move {
+            let mut wait = 0;
+            loop {
+                wait += 500;
+                handle.sleep(wait).await;
+                if let Ok(outcome) = receiver.try_recv() {
+                    return outcome;
+                }
+            }
+        })
+    }
+
+    /// Sleeps for at least a microsecond, so that a task which waits in a loop lets the time pass.
+    pub(super) async fn sleep_for(&self, time: Duration) {
+        self.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)).await;
     }
 }
 
@@ -84,7 +128,7 @@ impl millrace_host::Clock for Host {
     }
 
     fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
-        Box::pin(self.handle.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)))
+        Box::pin(self.handle.sleep_for(time))
     }
 }
 

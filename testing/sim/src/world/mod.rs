@@ -26,6 +26,7 @@ mod replace;
 mod report;
 mod restore;
 mod security;
+mod services;
 mod setup;
 mod share;
 mod space;

@@ -117,6 +117,10 @@ impl World {
     pub(super) fn deliver(&mut self, at: usize, process: u64, sent: Vec<Sent>) {
         for one in sent {
             match one {
+                Sent::Frame(link, bytes) if let Some(promise) = self.tasks.requests.remove(&link) => {
+                    promise.keep(Some(bytes));
+                }
+                Sent::Closed(link) if let Some(promise) = self.tasks.requests.remove(&link) => promise.keep(None),
                 Sent::Frame(link, bytes) => self.send_down(link, Net::Down(link, bytes)),
                 Sent::Closed(link) => self.send_down(link, Net::Lost(link)),
                 Sent::Datagram(to, payload) => self.send_datagram(at, to, payload),

@@ -70,6 +70,7 @@ impl World {
                 || options.share.is_some()
                 || options.jobs.is_some()
                 || options.keys.is_some()
+                || options.services.is_some()
                 || options.adoption.is_some()
                 || options.restore.is_some()
                 || options.degraded.is_some()
@@ -186,6 +187,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.security.iter().flat_map(|own| own.broker()));
     values.extend(options.share.iter().flat_map(|own| own.broker()));
     values.extend(options.jobs.iter().flat_map(|own| own.broker()));
+    values.extend(options.services.map(|_| ("schema.registry.enable", true.to_string())));
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     values.extend(options.keys.iter().filter(|_| options.exactly_once.is_none()).flat_map(|own| own.broker()));
     values.extend(options.restore.iter().flat_map(|own| own.broker(options)));

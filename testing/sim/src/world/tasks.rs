@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
+use bytes::Bytes;
 use millrace_node::Answer;
 
 use crate::queue::Micros;
-use crate::world::World;
+use crate::world::{World, services};
 
 pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 type Act = Box<dyn FnOnce(&mut World)>;
@@ -105,6 +106,8 @@ pub(super) struct Tasks {
     pub(super) handle: Handle,
     /// The calls that tasks have made to the cores, by token.
     pub(super) calls: BTreeMap<u64, Promise<Answer>>,
+    /// The Kafka requests of services to their own brokers, by link. A refusal has no response.
+    pub(super) requests: BTreeMap<u64, Promise<Option<Bytes>>>,
     running: Vec<Task>,
     timers: BTreeMap<Micros, Vec<Act>>,
 }
@@ -151,21 +154,43 @@ impl World {
         self.tasks.handle.moment.set(now);
         let mut acts: VecDeque<Act> = self.tasks.timers.remove(&now).unwrap_or_default().into();
         loop {
-            acts.into_iter().for_each(|act| act(self));
-            self.tasks.running.retain_mut(|task| {
-                if let Owner::Process(number) = task.owner {
-                    match self.brokers.iter().find(|machine| machine.number() == number) {
-                        Some(machine) if machine.paused.is_none() => {}
-                        machine => return machine.is_some(),
-                    }
-                }
-                !task.woken.0.swap(false, Ordering::Relaxed)
-                    || task.future.as_mut().poll(&mut Context::from_waker(&Arc::clone(&task.woken).into())).is_pending()
-            });
+            for act in acts {
+                act(self);
+            }
+            let has_polled = self.poll_tasks();
             acts = self.tasks.handle.acts.take();
-            if acts.is_empty() {
+            // A task can wake an earlier one without an act, as when it releases a lock.
+            if acts.is_empty() && !has_polled {
                 return;
             }
         }
+    }
+
+    /// Polls each woken task once, and drops those of dead processes. Returns whether it has done either.
+    fn poll_tasks(&mut self) -> bool {
+        let mut has_polled = false;
+        self.tasks.running.retain_mut(|task| {
+            let mut home = None;
+            if let Owner::Process(number) = task.owner {
+                home = self.brokers.iter().find(|machine| machine.number() == number);
+                match home {
+                    Some(machine) if machine.paused.is_some() => return true,
+                    Some(_) => {}
+                    None => {
+                        has_polled = true;
+                        return false;
+                    }
+                }
+            }
+            if !task.woken.0.swap(false, Ordering::Relaxed) {
+                return true;
+            }
+            if let Some(machine) = home {
+                services::enter(&self.tasks.handle, machine);
+            }
+            has_polled = true;
+            task.future.as_mut().poll(&mut Context::from_waker(&Arc::clone(&task.woken).into())).is_pending()
+        });
+        has_polled
     }
 }

@@ -8,5 +8,5 @@ mod receipt;
 mod take;
 
 pub use millrace_node::group::LeaseStep;
-pub use receipt::settle;
+pub use receipt::{Receipt, settle};
 pub use take::{Take, take};

@@ -19,10 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One delivery of one job. It needs no signature, since nobody can guess the holder.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Receipt {
-    pub(super) partition: TopicPartition,
-    pub(super) offset: Offset,
-    pub(super) holder: Arc<str>,
+pub struct Receipt {
+    /// The job's partition.
+    pub partition: TopicPartition,
+    /// The job's offset.
+    pub offset: Offset,
+    /// The id of the lease.
+    pub holder: Arc<str>,
 }
 
 impl Receipt {
@@ -33,7 +36,8 @@ impl Receipt {
         BASE64_URL_SAFE_NO_PAD.encode(parts.concat())
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    /// Returns `None` if no take can have returned `text`.
+    pub fn parse(text: &str) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         let (number, rest) = bytes.split_first_chunk::<4>()?;
         let (offset, rest) = rest.split_first_chunk::<8>()?;

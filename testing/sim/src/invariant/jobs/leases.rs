@@ -17,6 +17,8 @@ const UNCONFIRMED: Micros = 5_000_000;
 pub struct Lease {
     /// The holder id.
     pub holder: String,
+    /// The time at which the broker has sent the confirmation.
+    pub confirmed: Micros,
     /// The earliest end. It is 0 once the worker has decided.
     pub earliest: Micros,
     /// The latest end.

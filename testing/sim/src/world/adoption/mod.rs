@@ -101,7 +101,8 @@ impl World {
         let has_tasks = self.options.adopts().is_some()
             || self.options.has_points()
             || self.options.degraded.is_some()
-            || self.options.jobs.is_some();
+            || self.options.jobs.is_some()
+            || self.options.services.is_some();
         while has_tasks && self.history.violation().is_none() && self.events <= MAX_EVENTS {
             self.run_tasks();
             let source = self.adoption.source.cluster.as_ref().map_or(Micros::MAX, |source| source.queue.next_at());

@@ -1,40 +1,32 @@
-//! A worker over HTTP together with its broker: it sends the requests of a take, a renewal and an acknowledgement.
+//! A worker over HTTP. It takes, renews and acknowledges its jobs through the services of any broker.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{ResponseKind, ShareFetchRequest};
-use millrace_client::core::raw::Target;
-use millrace_cluster::calls::RoutedAnswer;
-use millrace_coordinator::{LeaseAnswer, LeaseCall, LeaseStep, ShareCall};
-use millrace_host::{Brokers, text, together};
-use millrace_mirror::source;
+use millrace_app_queues::service::work::{self, Receipt};
+use millrace_cluster::calls::RoutedCall;
+use millrace_coordinator::{LeaseCall, LeaseStep, ShareCall};
+use millrace_host::together;
+use millrace_services::error::StatusCode;
 use millrace_support::SeededRng;
-use millrace_types::{Offset, TopicId, TopicPartition};
+use millrace_types::{Offset, TopicPartition};
+use serde_json::Value as Json;
 
-use super::requests::{self, Log};
 use crate::invariant::jobs::{Conduct, Job, Lease};
-use crate::options::{JOBS, JobsOptions, WORKERS};
+use crate::options::{JobsOptions, WORKERS};
 use crate::queue::Micros;
-use crate::world::line::{Line, Way, ask};
+use crate::world::World;
+use crate::world::services::{request, within};
 use crate::world::tasks::Handle;
 
 /// A renewal is in time if it is sent this long before the end of its lease.
 const MARGIN: Micros = 100_000;
+/// The beginning of these workers' names among the idle ones.
+const NAME: &str = "worker over HTTP";
 
-/// The place of a job.
-type Place = (TopicPartition, Offset);
-/// Acquired jobs, with their delivery counts.
-type Acquired = Vec<(Place, i16)>;
-
-/// One round of a take, and the runs of its jobs.
+/// One take, and the runs of its jobs.
 struct Take {
     handle: Handle,
     own: JobsOptions,
-    holder: Arc<str>,
-    max: i32,
     began: Micros,
     /// The least time of the locks.
     ttl: Micros,
@@ -42,107 +34,136 @@ struct Take {
     interval: Micros,
 }
 
+/// A job in the answer to a take.
+struct Delivery {
+    /// The receipt as the worker sends it, and its contents.
+    text: String,
+    receipt: Receipt,
+    count: i16,
+}
+
 pub(super) async fn run(handle: Handle, own: JobsOptions, number: u64, mut rng: SeededRng) {
     let set_idle = |is_idle: bool| {
         handle.act(move |world| {
-            let name = format!("worker {number}");
+            let name = format!("{NAME} {number}");
             let at = world.micros();
             let since = world.history.jobs.idle.remove(&name).unwrap_or(at);
             world.history.jobs.idle.extend(is_idle.then_some((name, since)));
         });
     };
-    // An unconfirmed lock lasts for seconds, so only one take is dropped.
-    let mut may_drop = true;
     while !handle.with(|world| world.history.jobs.is_over).await {
         let ttl_ms = rng.pick(&[None, Some(2 * own.lock_ms)]);
-        let holder = LeaseCall::holder(ttl_ms.map(Duration::from_millis), rng.number().into());
+        let wait = Duration::from_millis(own.fetch_wait_ms);
+        let asked = work::Take { max: rng.pick(&[1, 1, 3]), wait, ttl: ttl_ms.map(Duration::from_millis) };
         let ttl = 1_000 * ttl_ms.unwrap_or(own.lock_ms);
-        let max = rng.pick(&[1, 1, 3]);
         let interval = if rng.chance(20) { ttl * 5 / 4 } else { ttl / 3 };
-        let take = Take { handle: handle.clone(), own, holder, max, began: handle.micros(), ttl, interval };
-        let found = take.acquire(&mut rng).await;
+        let take = Take { handle: handle.clone(), own, began: handle.micros(), ttl, interval };
+        let found = if rng.chance(10) {
+            // The worker hangs up, at about the time in which its broker acquires and confirms jobs.
+            within(&handle, rng.between(1, 15_000), take.ask(asked)).await.unwrap_or_else(|| Some(Vec::new()))
+        } else {
+            take.ask(asked).await
+        };
         set_idle(found.as_ref().is_some_and(Vec::is_empty));
         match found {
             None => handle.sleep(500 * own.fetch_wait_ms).await,
-            Some(found) if may_drop && !found.is_empty() && rng.chance(5) => may_drop = false,
-            Some(mut found) => {
-                // The caller may hang up, and an answer may lack the room for all jobs.
-                found.truncate(if rng.chance(10) { rng.index(2) } else { usize::MAX });
-                take.deliver(found).await;
-            }
+            Some(found) => _ = together(found.iter().map(|delivery| take.work(delivery))).await,
         }
     }
     set_idle(false);
 }
 
-impl Take {
-    /// Asks the leaders in turn, and then waits at all of them. Returns `None` if that fails, or the workers pause.
-    async fn acquire(&self, rng: &mut SeededRng) -> Option<Acquired> {
-        let logs = self.handle.with(|world| requests::logs(world, JOBS).filter(|_| !world.history.jobs.is_paused));
-        let logs = logs.await?;
-        let line = Line::open(&self.handle, Way::Here).await;
-        source::cluster(&line).await.ok()?;
-        let mut leaders = Vec::from_iter(logs.iter().map(|log| log.leader).collect::<BTreeSet<_>>());
-        rng.shuffle(&mut leaders);
-        for leader in leaders.iter().filter(|_| leaders.len() > 1) {
-            if let Some(found) = self.fetch(&line, &logs, *leader, 0).await.filter(|found| !found.is_empty()) {
-                return Some(found);
+impl World {
+    /// Tells the checker of the jobs that a broker confirms in `call`. Returns whether the call is lost.
+    ///
+    /// That happens to all calls of one lease, whose locks then expire without a confirmation, as after a crash.
+    pub(in crate::world) fn loses_lease_call(&mut self, call: &RoutedCall) -> bool {
+        let RoutedCall::Share { body, .. } = call else { return false };
+        let Ok(ShareCall::Lease(LeaseCall { holder, step, jobs: places })) = ShareCall::decode(body) else {
+            return false;
+        };
+        let confirmed = self.micros();
+        let jobs = &mut self.history.jobs;
+        let confirms = step == LeaseStep::Confirm && !places.is_empty();
+        if confirms && jobs.unheard.is_none() && self.fault_rng.chance(5) {
+            jobs.unheard = Some(holder.to_string());
+            // One of them waits for its broker now.
+            jobs.idle.retain(|name, _| !name.starts_with(NAME));
+        }
+        if jobs.unheard.as_deref() == Some(&holder) {
+            return true;
+        }
+        if confirms {
+            let latest = confirmed + 2_000 * jobs.own.lock_ms;
+            for job in jobs.all.values_mut().filter(|job| places.contains(&place_of(job))) {
+                job.note(self.now, format!("{holder} confirms it"));
+                if job.past.last_holder.as_deref() == Some(&holder) {
+                    job.past.lease = Some(Lease { holder: holder.to_string(), confirmed, earliest: 0, latest });
+                }
             }
         }
-        let all = together(leaders.iter().map(|to| self.fetch(&line, &logs, *to, self.own.fetch_wait_ms))).await;
-        all.into_iter().flatten().max_by_key(Vec::len)
+        false
     }
+}
 
-    async fn fetch(&self, line: &Line, logs: &[Log], leader: i32, wait_ms: u64) -> Option<Acquired> {
-        let id: TopicId = logs.first()?.partition.topic;
-        let led = logs.iter().filter(|log| log.leader == leader);
-        let rows = led.map(|log| FetchPartition::default().with_partition_index(log.partition.partition));
-        let request = ShareFetchRequest::default()
-            .with_group_id(Some(text(WORKERS).into()))
-            .with_member_id(Some(text(&self.holder)))
-            .with_max_wait_ms(i32::try_from(wait_ms).ok()?)
-            .with_min_bytes(1)
-            .with_max_bytes(1 << 20)
-            .with_max_records(self.max)
-            .with_topics(vec![FetchTopic::default().with_topic_id(id.0).with_partitions(rows.collect())]);
-        let response = ask!(line, Target::Broker(leader), ShareFetch, request);
-        let mut found = Acquired::new();
-        let mut has_failed = response.error_code != 0;
-        for row in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            let partition = TopicPartition::new(id, row.partition_index);
-            has_failed |= row.error_code != 0;
-            for run in &row.acquired_records {
-                found.extend((run.first_offset..=run.last_offset).map(|at| ((partition, at), run.delivery_count)));
-            }
+const fn place_of(job: &Job) -> (TopicPartition, Offset) {
+    (job.partition, job.offset)
+}
+
+fn deliveries_in(answer: &str) -> Option<Vec<Delivery>> {
+    let answer: Json = serde_json::from_str(answer).ok()?;
+    let delivery = |job: &Json| {
+        let text = job["receipt"].as_str()?;
+        let count = i16::try_from(job["delivery_count"].as_i64()?).ok()?;
+        Some(Delivery { text: text.to_owned(), receipt: Receipt::parse(text)?, count })
+    };
+    answer["jobs"].as_array()?.iter().map(delivery).collect()
+}
+
+impl Take {
+    /// Returns `None` if the take fails, or the workers pause.
+    async fn ask(&self, asked: work::Take) -> Option<Vec<Delivery>> {
+        if self.handle.with(|world| world.history.jobs.is_paused).await {
+            return None;
         }
-        if usize::try_from(self.max).is_ok_and(|max| found.len() > max) {
-            let text = format!("a take of {} jobs gets {found:?}", self.max);
+        let take = async move |caller| {
+            let body = work::take(caller, WORKERS.to_owned(), asked).await.ok()?;
+            Some(body.map(|body| body.json))
+        };
+        let Some(answer) = request(&self.handle, take).await?? else { return Some(Vec::new()) };
+        let found = deliveries_in(&answer);
+        if found.as_ref().is_none_or(|found| found.len() > usize::from(asked.max)) {
+            let text = format!("a take of {} jobs gets {answer}", asked.max);
             self.handle.act(move |world| world.history.violated("paced", text));
         }
-        (!has_failed || !found.is_empty()).then_some(found)
+        found
     }
 
-    /// Calls the coordinator, and repeats that after a failure. Returns for each job whether the step has counted.
-    async fn call(&self, step: LeaseStep, jobs: Vec<Place>) -> Option<Vec<bool>> {
-        let call = ShareCall::Lease(LeaseCall { holder: Arc::clone(&self.holder), step, jobs });
+    /// Sends `step`, and repeats that after a failure. Returns whether the step has counted.
+    async fn send(&self, delivery: &Delivery, step: LeaseStep) -> Option<bool> {
         for _ in 0..3 {
-            if let Some(RoutedAnswer::Data(body)) = requests::routed(&self.handle, &call).await {
-                return Some(LeaseAnswer::decode(&body).ok()?.0.iter().map(Option::is_some).collect());
+            let receipt = delivery.text.clone();
+            let settle = async move |caller| work::settle(caller, WORKERS.to_owned(), receipt, step).await;
+            match request(&self.handle, settle).await {
+                Some(Ok(_)) => return Some(true),
+                Some(Err(error)) if error.status() == StatusCode::CONFLICT => return Some(false),
+                Some(Err(_)) | None => {}
             }
         }
         None
     }
 
-    /// Notes an `event` of the job at `place`, and calls `act` with that job and the holder id.
+    /// Notes an `event` of a job, and calls `act` with that job and the holder id.
     async fn with_job<T: 'static>(
         &self,
-        place: Place,
+        delivery: &Delivery,
         event: String,
         act: impl FnOnce(&mut Job, String) -> T + 'static,
     ) -> Option<T> {
-        let holder = self.holder.to_string();
+        let place = (delivery.receipt.partition, delivery.receipt.offset);
+        let holder = delivery.receipt.holder.to_string();
         let acted = self.handle.with(move |world| {
-            let job = world.history.jobs.all.values_mut().find(|job| (job.partition, job.offset) == place)?;
+            let job = world.history.jobs.all.values_mut().find(|job| place_of(job) == place)?;
             job.note(world.now, format!("{holder} {event}"));
             Some(act(job, holder))
         });
@@ -150,69 +171,65 @@ impl Take {
     }
 
     /// Tells the checker the bounds of the lease, unless another worker has got the job.
-    async fn bound(&self, place: Place, earliest: Micros, latest: Micros) {
+    async fn bound(&self, delivery: &Delivery, confirmed: Micros, earliest: Micros, latest: Micros) {
         let set = move |job: &mut Job, holder: String| {
             if job.past.last_holder.as_ref() == Some(&holder) {
-                job.past.lease = Some(Lease { holder, earliest, latest });
+                job.past.lease = Some(Lease { holder, confirmed, earliest, latest });
             }
         };
-        self.with_job(place, format!("expects an end in {earliest}..{latest}"), set).await;
-    }
-
-    /// Confirms the jobs, which returns all others, and runs them side by side.
-    async fn deliver(&self, found: Acquired) {
-        let at = self.handle.micros();
-        for (place, _) in &found {
-            self.bound(*place, 0, at + 2_000 * self.own.lock_ms).await;
-        }
-        let held = self.call(LeaseStep::Confirm, found.iter().map(|(place, _)| *place).collect()).await;
-        let confirmed = found.into_iter().zip(held.unwrap_or_default()).filter(|(_, is_held)| *is_held);
-        together(confirmed.map(|((place, count), _)| self.work(place, count, at))).await;
+        self.with_job(delivery, format!("expects an end in {earliest}..{latest}"), set).await;
     }
 
     /// Renews a lease for `time`, even if it is lost. Returns `false` if the worker has to stop before.
-    async fn hold(&self, place: Place, time: Micros, confirmed: Micros) -> bool {
+    async fn hold(&self, delivery: &Delivery, time: Micros, confirmed: Micros) -> bool {
         // The operator may double the locks' duration.
         let limit = 1_000 * self.own.max_lock_ms;
         let longest = 2_000 * self.own.lock_ms;
         let end = self.handle.micros() + time;
         let mut earliest = (confirmed + self.ttl).min(self.began + limit);
-        self.bound(place, earliest, confirmed + longest).await;
+        self.bound(delivery, confirmed, earliest, confirmed + longest).await;
         loop {
             self.handle.sleep(end.saturating_sub(self.handle.micros()).clamp(1, self.interval)).await;
             let at = self.handle.micros();
             if at >= end || self.handle.with(|world| world.history.jobs.is_paused || world.history.jobs.is_over).await {
-                self.bound(place, 0, at + longest).await;
+                self.bound(delivery, confirmed, 0, at + longest).await;
                 return at >= end;
             }
             if at + MARGIN < earliest {
                 earliest = (at + self.ttl).min(self.began + limit);
             }
-            self.bound(place, earliest, (at + longest).min(confirmed + limit)).await;
-            self.call(LeaseStep::Renew, vec![place]).await;
+            self.bound(delivery, confirmed, earliest, (at + longest).min(confirmed + limit)).await;
+            self.send(delivery, LeaseStep::Renew).await;
         }
     }
 
-    async fn work(&self, place: Place, count: i16, confirmed: Micros) -> Option<()> {
+    async fn work(&self, delivery: &Delivery) -> Option<()> {
+        let count = delivery.count;
         let begin = |job: &mut Job, _: String| {
             job.past.starts += 1;
-            job.plan.time >> (2 * (job.past.starts - 1)).min(40)
+            let time = job.plan.time >> (2 * (job.past.starts - 1)).min(40);
+            (time, job.past.lease.as_ref().map(|lease| lease.confirmed))
         };
-        let time = self.with_job(place, format!("takes delivery {count}"), begin).await?;
+        let (time, confirmed) = self.with_job(delivery, format!("takes delivery {count}"), begin).await?;
         self.handle.act(|world| world.history.reads += 1);
-        let has_run = self.hold(place, time, confirmed).await;
-        let step =
-            if has_run { self.with_job(place, "ends its run".to_owned(), decide).await?? } else { LeaseStep::Return };
-        let answer = self.call(step, vec![place]).await?;
-        self.with_job(place, format!("gets {answer:?} for {step:?}"), |_, _| ()).await;
-        let holder = Some(Arc::clone(&self.holder)).filter(|_| step == LeaseStep::Accept)?;
-        self.handle.act(move |world| {
-            let jobs = &world.history.jobs;
-            let found = jobs.all.iter().find(|(_, job)| (job.partition, job.offset) == place);
-            let result =
-                found.map_or(Ok(()), |(value, _)| jobs.check_accepted(*value, &holder, count, answer == [true]));
-            world.history.check(result);
-        });
+        let step = if self.hold(delivery, time, confirmed.unwrap_or(self.began)).await {
+            self.with_job(delivery, "ends its run".to_owned(), decide).await??
+        } else {
+            LeaseStep::Return
+        };
+        let has_counted = self.send(delivery, step).await?;
+        self.with_job(delivery, format!("gets {has_counted} for {step:?}"), |_, _| ()).await;
+        if step == LeaseStep::Accept {
+            let Receipt { partition, offset, ref holder } = delivery.receipt;
+            let holder = holder.clone();
+            self.handle.act(move |world| {
+                let jobs = &world.history.jobs;
+                let found = jobs.all.iter().find(|(_, job)| place_of(job) == (partition, offset));
+                let result =
+                    found.map_or(Ok(()), |(value, _)| jobs.check_accepted(*value, &holder, count, has_counted));
+                world.history.check(result);
+            });
+        }
         Some(())
     }
 }

@@ -160,7 +160,7 @@ async fn ask_each<R: Request + Clone + 'static>(handle: &Handle, request: R, cod
 }
 
 /// Lets any broker call the queue's coordinator.
-pub(super) async fn routed(handle: &Handle, call: &ShareCall) -> Option<RoutedAnswer> {
+async fn routed(handle: &Handle, call: &ShareCall) -> Option<RoutedAnswer> {
     let call = Call::Routed(RoutedCall::Share { group: WORKERS.into(), body: call.encode() });
     host::run(handle, async move |host: &Host| Ok::<_, String>(host.send(call).await.routed())).await
 }

@@ -17,7 +17,7 @@ use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::source::cluster_without_topics;
 use millrace_node::Call;
 use millrace_tier::point::PointCall;
-use millrace_tier::{Lane, Outcome, Request};
+use millrace_tier::{Outcome, Request};
 use millrace_types::{Now, Timestamp};
 
 use super::jobs::POSITIONS;
@@ -128,22 +128,7 @@ impl millrace_host::Host for Broker {
         {
             self.promise(path, &parts.concat());
         }
-        let process = self.host.process;
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let call = millrace_tier::Call::new(Lane::Control, request, move |outcome| drop(sender.send(outcome)));
-        self.host
-            .handle
-            .act(move |world| world.machine_of(process).map_or((), |at| world.call_store(at, process, call)));
-        Box::pin(async move {
-            let mut wait = 0;
-            loop {
-                wait += 500;
-                self.host.handle.sleep(wait).await;
-                if let Ok(outcome) = receiver.try_recv() {
-                    return outcome;
-                }
-            }
-        })
+        self.host.handle.store(self.host.process, request)
     }
 
     fn execute(&self, _: Pool, job: Job) {
