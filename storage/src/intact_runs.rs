@@ -35,7 +35,10 @@ pub(crate) fn intact_runs(
             let end = at + header.size();
             let after = header.last_offset() + 1;
             match runs.last_mut().filter(|run| run.positions.end == at) {
-                Some(run) => (run.positions.end, run.offsets.end) = (end, after),
+                Some(run) => {
+                    run.positions.end = end;
+                    run.offsets.end = after;
+                }
                 None => runs.push(Run { positions: at..end, offsets: next..after }),
             }
             at = end;

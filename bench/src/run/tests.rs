@@ -47,7 +47,10 @@ fn with_both_clients(lines: &[&str], check: fn(&str)) {
 /// Runs against a broker that calls `meanwhile` before each request.
 fn disturbed(line: &str, meanwhile: fn(&mut Kafka, &RequestKind)) -> RunResult {
     let (broker, address) = fake_broker();
-    broker.with(|kafka| (kafka.meanwhile, kafka.has_sessions) = (Some(meanwhile), false));
+    broker.with(|kafka| {
+        kafka.meanwhile = Some(meanwhile);
+        kafka.has_sessions = false;
+    });
     run_against(&address, line).unwrap()
 }
 

@@ -78,7 +78,10 @@ async fn a_lost_response_duplicates_no_record() {
         let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         for round in 0..5 {
-            broker.with(|kafka| (kafka.loses_next_produce, kafka.forgets_batches) = (true, true));
+            broker.with(|kafka| {
+                kafka.loses_next_produce = true;
+                kafka.forgets_batches = true;
+            });
             send(&producer, (0..20).map(|n| format!("{round}-{n}"))).await;
         }
         assert_eq!(broker.records("t"), 100);

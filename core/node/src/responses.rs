@@ -100,8 +100,12 @@ pub(crate) struct Responses {
 impl Responses {
     /// A cache of at most `bytes`, and of at most [`KEPT_BYTES`].
     pub(crate) fn within(bytes: usize) -> Self {
-        let (kept, moment, building) = Default::default();
-        Self { max_bytes: bytes.min(KEPT_BYTES), kept, moment, building }
+        Self {
+            max_bytes: bytes.min(KEPT_BYTES),
+            kept: Mutex::default(),
+            moment: AtomicU64::new(0),
+            building: Default::default(),
+        }
     }
 
     /// Stamps an arriving request with the current logical time. `generation` is the current change counter of the

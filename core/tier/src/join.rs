@@ -53,7 +53,8 @@ impl Joined {
         aborted.extend(added);
         match blocks.last_mut().filter(|last| last.len.saturating_add(len) <= block_size) {
             Some(last) => {
-                (last.len, last.max_timestamp) = (last.len + len, last.max_timestamp.max(block.max_timestamp))
+                last.len += len;
+                last.max_timestamp = last.max_timestamp.max(block.max_timestamp);
             }
             None => blocks.push(Block { position: own.bytes, len, ..*block }),
         }

@@ -87,14 +87,26 @@ fn a_header_with_a_wrong_field_is_refused() {
     assert_eq!(changed_code(|_| ()), ErrorCode::None);
     assert_eq!(changed_code(|h| h.records = 0), ErrorCode::InvalidRecord);
     assert_eq!(changed_code(|h| h.records = 3), ErrorCode::InvalidRecord);
-    assert_eq!(changed_code(|h| (h.records, h.last_offset_delta) = (i32::MAX, i32::MAX - 1)), ErrorCode::InvalidRecord);
+    assert_eq!(
+        changed_code(|h| {
+            h.records = i32::MAX;
+            h.last_offset_delta = i32::MAX - 1;
+        }),
+        ErrorCode::InvalidRecord
+    );
     assert_eq!(changed_code(|h| h.base_offset = 5), ErrorCode::InvalidRecord);
     assert_eq!(changed_code(|h| h.magic = 1), ErrorCode::InvalidRecord);
     assert_eq!(changed_code(|h| h.attributes = 0x20), ErrorCode::InvalidRecord);
     assert_eq!(changed_code(|h| h.attributes = 0x08), ErrorCode::InvalidTimestamp);
     assert_eq!(changed_code(|h| h.attributes = 0x05), ErrorCode::InvalidRecord);
     assert_eq!(changed_code(|h| h.attributes = 0x10), ErrorCode::InvalidRecord);
-    assert_eq!(changed_code(|h| (h.producer_id, h.producer_epoch) = (1, 0)), ErrorCode::InvalidRecord);
+    assert_eq!(
+        changed_code(|h| {
+            h.producer_id = 1;
+            h.producer_epoch = 0;
+        }),
+        ErrorCode::InvalidRecord
+    );
 }
 
 #[test]
@@ -216,7 +228,10 @@ fn an_impossible_greatest_timestamp_is_computed_from_the_records() {
             assert_eq!(stored(&valid), good, "the checksum is valid again");
         }
         assert!(!CheckJob::new(good.clone(), limits.clone(), NOW).is_slow(), "a plausible timestamp is trusted");
-        let without = changed(&good, |header| (header.base_timestamp, header.max_timestamp) = (-1, -1));
+        let without = changed(&good, |header| {
+            header.base_timestamp = -1;
+            header.max_timestamp = -1;
+        });
         let valid = ValidBatches::check(without, &limits, NOW).expect("valid");
         assert_eq!(valid.header().max_timestamp, second - first - 1, "relative to a base timestamp that was never set");
     }

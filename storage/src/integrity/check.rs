@@ -94,7 +94,10 @@ pub(crate) fn check(
     let mut offset = due;
     while offset < upto.min(next) && (at as u64) < STEP {
         match verify_at(at, offset) {
-            Ok(header) => (at, offset) = (at + header.size(), header.last_offset() + 1),
+            Ok(header) => {
+                at += header.size();
+                offset = header.last_offset() + 1;
+            }
             Err(reason) => {
                 let from = position + at as u64;
                 let is_good =

@@ -74,7 +74,10 @@ impl Stored {
         loop {
             match self.gain() {
                 Ok(gain) if gain >= least => return Ok(gain),
-                Ok(gain) if gain > highest => (highest, grown_at) = (gain, now_ns()),
+                Ok(gain) if gain > highest => {
+                    highest = gain;
+                    grown_at = now_ns();
+                }
                 last if since(grown_at) > TIMEOUT => return last,
                 _ => {}
             }

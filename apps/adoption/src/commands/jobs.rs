@@ -65,7 +65,10 @@ async fn wait(flags: &AdminFlags, mut job: AdoptionJob) -> Result<AdoptionJob, C
         }
         tokio::time::sleep(INTERVAL).await;
         match flags.get::<Vec<AdoptionJob>>(JOBS).await.map(|jobs| jobs.into_iter().find(|one| one.id == job.id)) {
-            Ok(Some(newer)) => (job, seen) = (newer, clock.instant()),
+            Ok(Some(newer)) => {
+                job = newer;
+                seen = clock.instant();
+            }
             Err(error) if error.code != EXIT_UNREACHABLE => return Err(error),
             _ if clock.instant().since(seen) < flags.timeout() => {}
             _ => {

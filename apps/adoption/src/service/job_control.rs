@@ -43,7 +43,11 @@ pub(super) fn questions() -> Vec<Question> {
         // The texts name topics and groups, which the user may not be allowed to see.
         if !caller.may(Operation::Alter, ResourceType::Cluster, CLUSTER) {
             for job in &mut jobs {
-                (job.named, job.differences, job.warnings, job.errors, job.unmet) = Default::default();
+                job.named.clear();
+                job.differences.clear();
+                job.warnings.clear();
+                job.errors.clear();
+                job.unmet.clear();
             }
         }
         Ok(to_json(&jobs))

@@ -112,15 +112,51 @@ mod tests {
         let cases = [
             (progress(|_, _| ()), Following, Some(10)),
             (progress(|_, it| it.added_per_second = 100), Following, None),
-            (progress(|_, it| (it.added_per_second, it.level_at) = (100, 99_000)), Following, Some(0)),
+            (
+                progress(|_, it| {
+                    it.added_per_second = 100;
+                    it.level_at = 99_000;
+                }),
+                Following,
+                Some(0),
+            ),
             (progress(|_, it| it.level_at = 70_000), Behind, Some(10)),
-            (progress(|_, it| (it.source_end, it.level_at) = (None, 0)), Following, None),
-            (progress(|_, it| (it.end, it.level_at, it.error) = (1_000, 0, Some("down".into()))), Behind, None),
-            (progress(|topic, it| (topic.is_copied, it.level_at) = (false, 100_000)), Copying, Some(10)),
+            (
+                progress(|_, it| {
+                    it.source_end = None;
+                    it.level_at = 0;
+                }),
+                Following,
+                None,
+            ),
+            (
+                progress(|_, it| {
+                    it.end = 1_000;
+                    it.level_at = 0;
+                    it.error = Some("down".into());
+                }),
+                Behind,
+                None,
+            ),
+            (
+                progress(|topic, it| {
+                    topic.is_copied = false;
+                    it.level_at = 100_000;
+                }),
+                Copying,
+                Some(10),
+            ),
             (progress(|_, it| it.stop = Some(Stop::Gone)), Stopped, None),
             (progress(|topic, _| topic.source_cluster.clear()), Unlinked, None),
             (progress(|topic, _| topic.promotion = Some(Promotion::Forced)), Promoting, None),
-            (progress(|topic, it| (topic.promotion, it.cut) = (Some(Promotion::Forced), Some(1))), Promoted, None),
+            (
+                progress(|topic, it| {
+                    topic.promotion = Some(Promotion::Forced);
+                    it.cut = Some(1);
+                }),
+                Promoted,
+                None,
+            ),
         ];
         for (number, (found, state, left)) in cases.into_iter().enumerate() {
             assert_eq!((found.state, found.seconds_left), (state, left), "case {number}");
@@ -129,7 +165,10 @@ mod tests {
 
     #[test]
     fn a_sum_has_the_worst_state_and_shares_the_speed() {
-        let waiting = progress(|_, it| (it.copied_per_second, it.added_per_second) = (0, 0));
+        let waiting = progress(|_, it| {
+            it.copied_per_second = 0;
+            it.added_per_second = 0;
+        });
         let parts = [progress(|_, _| ()), waiting, progress(|_, it| it.stop = Some(Stop::Gone))];
         let sum: MirrorProgress = parts.into_iter().sum();
         assert_eq!((sum.state, sum.copied, sum.lag, sum.seconds_left), (Stopped, 120, 1_800, Some(20)));

@@ -254,7 +254,10 @@ impl Run<'_> {
             };
             match (first, result) {
                 (Found::Lost, _) => self.done.lost += 1,
-                (_, Ok(())) => (self.done.sent, most) = (self.done.sent + count as i64, most.saturating_mul(2)),
+                (_, Ok(())) => {
+                    self.done.sent += count as i64;
+                    most = most.saturating_mul(2);
+                }
                 (Found::Job(..), Err(error)) if !is_about_record(&error) => return Err(error),
                 // Single records show which one is refused.
                 (_, Err(_)) if count > 1 => {

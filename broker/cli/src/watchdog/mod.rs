@@ -166,8 +166,14 @@ impl Supervision {
                     let _refused = Signal::from_named_raw(number).map(|signal| kill_process(self.command, signal));
                 }
                 Some(Message::Renewed(_) | Message::Signal(_)) => {}
-                Some(Message::Lost) => (self.deadlines.kill, cause) = (now, cause.or(Some("the lock was lost"))),
-                None => (has_holder, cause) = (false, cause.or(Some(orphaned))),
+                Some(Message::Lost) => {
+                    self.deadlines.kill = now;
+                    cause = cause.or(Some("the lock was lost"));
+                }
+                None => {
+                    has_holder = false;
+                    cause = cause.or(Some(orphaned));
+                }
             }
         }
         match cause {

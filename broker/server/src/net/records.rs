@@ -165,7 +165,10 @@ impl Records {
                 None => break,
             };
             match opened {
-                Ok(data) => (plain, consumed) = (plain + data, consumed + length),
+                Ok(data) => {
+                    plain += data;
+                    consumed += length;
+                }
                 Err(error) => self.end = Some(ReadEnd::Failed(error)),
             }
         }

@@ -69,8 +69,15 @@ impl StoreThreads {
         idle_timeout: Duration,
         clock: Clock,
     ) -> Self {
-        let (state, arrived, stopped) = Default::default();
-        Self(Arc::new(Shared { store, timeout, idle_timeout, clock, state, arrived, stopped }))
+        Self(Arc::new(Shared {
+            store,
+            timeout,
+            idle_timeout,
+            clock,
+            state: Mutex::default(),
+            arrived: Default::default(),
+            stopped: Condvar::new(),
+        }))
     }
 
     /// Queues `call`, from any thread of the broker. If that is impossible, it fails before this returns.

@@ -88,7 +88,10 @@ impl Fixture {
     /// Makes all replicas report that there is no leader. Broker 4, which builds the explanation, still believes that
     /// broker 1 leads, unless it has lost its session with broker 1.
     fn depose(&mut self) -> &mut Self {
-        self.partition.reports.values_mut().for_each(|report| (report.leader, report.in_sync) = (None, Vec::new()));
+        for report in self.partition.reports.values_mut() {
+            report.leader = None;
+            report.in_sync = Vec::new();
+        }
         if !self.broker(1).has_session {
             self.partition.known_leader = None;
         }

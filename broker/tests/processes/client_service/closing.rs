@@ -17,8 +17,10 @@ async fn every_way_out_tells_the_listener_commits_and_leaves() {
     for kind in KINDS {
         for way in ["close", "cancelled close", "unsubscribe", "cancelled unsubscribe", "drop"] {
             let stage = brokers.topic(kind, 1, 20).await;
-            let (consumer, listener) = stage
-                .listening(Listener::default(), |config| (config.auto_commit, config.max_poll_records) = (false, 1));
+            let (consumer, listener) = stage.listening(Listener::default(), |config| {
+                config.auto_commit = false;
+                config.max_poll_records = 1;
+            });
             poll(&consumer, 20).await;
             match way {
                 "close" => consumer.clone().close().await.unwrap(),

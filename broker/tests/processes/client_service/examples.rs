@@ -194,7 +194,10 @@ async fn feed(stage: &Stage, probes: &[Probe]) -> u64 {
 
 async fn check_outputs(stage: &Stage, count: u64) {
     let reader = |topic: &str| {
-        let reader = stage.consumer(|config| (config.group_id, config.isolation) = (None, Isolation::ReadCommitted));
+        let reader = stage.consumer(|config| {
+            config.group_id = None;
+            config.isolation = Isolation::ReadCommitted;
+        });
         reader.assign(&[TopicPartition::new(topic, 0)]).unwrap();
         reader
     };

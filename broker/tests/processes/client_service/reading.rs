@@ -167,8 +167,11 @@ async fn no_offset_of_a_deleted_topic_is_committed_for_its_successor() {
     for in_transaction in [false, true] {
         let stage = brokers.topic(Kind::Eager, 1, 500).await;
         // The consumer fetches no more, so it does not hear of the deletion.
-        let consumer = stage
-            .member(|config| (config.auto_commit, config.prefetch_max_bytes, config.max_poll_records) = (false, 1, 5));
+        let consumer = stage.member(|config| {
+            config.auto_commit = false;
+            config.prefetch_max_bytes = 1;
+            config.max_poll_records = 5;
+        });
         poll(&consumer, 5).await;
         stage.admin.delete_topics(&[&stage.name]).await.unwrap();
         stage.create(NewTopic::new(&stage.name, 1)).await;

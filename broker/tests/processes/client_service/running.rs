@@ -34,7 +34,10 @@ async fn each_kind_of_failure_ends_the_run_and_the_commit_before_its_record() {
 #[tokio::test]
 async fn a_hung_partition_stops_no_other_and_a_cancelled_run_gives_its_records_back() {
     let stage = Stage::with(2, 400).await;
-    let consumer = stage.member(|config| (config.max_poll_records, config.auto_commit_interval) = (20, ms(20)));
+    let consumer = stage.member(|config| {
+        config.max_poll_records = 20;
+        config.auto_commit_interval = ms(20);
+    });
     let running =
         consumer.clone().run(|record| async move { if number(&record) == 6 { pending().await } else { Ok(()) } });
     tokio::select! {

@@ -221,7 +221,10 @@ impl Run {
         until(async || copied().await.values().map(|it| it.offset).sum::<i64>() == RECORDS as i64).await;
         let copy = Stage { name: format!("{name}-copy"), ..self.stage.clone() };
         copy.write(1, RECORDS..RECORDS + 1).await;
-        let reader = copy.consumer(|config| (config.group_id, config.isolation) = (None, Isolation::ReadCommitted));
+        let reader = copy.consumer(|config| {
+            config.group_id = None;
+            config.isolation = Isolation::ReadCommitted;
+        });
         reader.assign(&[copy.partition(0)]).unwrap();
         let mut counts = BTreeMap::<u64, u32>::new();
         let mut numbers = reader.stream().map(|it| number(&it.unwrap()));

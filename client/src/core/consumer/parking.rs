@@ -79,7 +79,10 @@ impl Readers {
     /// Stops the records of all partitions for good.
     pub(super) fn close_all(&mut self) {
         self.end_parked();
-        self.for_each(|entry| (entry.reader.is_closing, entry.may_return) = (true, false));
+        self.for_each(|entry| {
+            entry.reader.is_closing = true;
+            entry.may_return = false;
+        });
     }
 
     /// Moves all partitions back to their committed offsets, also those that may still return.

@@ -93,9 +93,16 @@ impl Side {
         apply(&mut image, &Entry::new(changes)).unwrap();
         let directory = Arc::new(Directory::new(image));
         directory.hints().set_reachable(BrokerId(3 - me), true);
-        let (sent, delivered, refreshes, answers) = Default::default();
         let core = Calls::new(BrokerId(me), Arc::clone(&directory));
-        let side = Self { core, directory, timer: Instant::NEVER, sent, delivered, refreshes, answers };
+        let side = Self {
+            core,
+            directory,
+            timer: Instant::NEVER,
+            sent: VecDeque::new(),
+            delivered: VecDeque::new(),
+            refreshes: VecDeque::new(),
+            answers: BTreeMap::new(),
+        };
         [DATA, STATE, OFFSETS].into_iter().for_each(|partition| side.learn_epoch(partition, 1));
         side
     }

@@ -98,8 +98,17 @@ impl Net {
         let side = |broker: i32| {
             let directory = Arc::new(Directory::new(image(broker)));
             let core = Leaders::new(BrokerId(broker), Arc::clone(&directory), Some(REBALANCE_DELAY));
-            let (transfers, hints, elected) = Default::default();
-            (broker, Side { core, directory, transfers, hints, elected, timer: Instant::NEVER })
+            (
+                broker,
+                Side {
+                    core,
+                    directory,
+                    transfers: Vec::new(),
+                    hints: Vec::new(),
+                    elected: Vec::new(),
+                    timer: Instant::NEVER,
+                },
+            )
         };
         Self { sides: (1..=BROKERS).map(side).collect(), links: BTreeMap::new(), log: log_view() }
     }

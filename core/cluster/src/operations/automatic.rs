@@ -109,7 +109,8 @@ impl Automatic {
         self.running = None;
         let Some(delay) = context.settings.automatic_delay else {
             // An operator ends the pauses by switching the setting off and on.
-            (self.cancelled_until, self.pause) = Default::default();
+            self.cancelled_until = Instant::ZERO;
+            self.pause = (Duration::ZERO, Instant::ZERO);
             self.disturb();
             return Instant::NEVER;
         };

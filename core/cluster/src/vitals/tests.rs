@@ -164,7 +164,10 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
     let faults: [(&str, u64, Fault); 16] = [
         ("SlowDisk(500, 0)", 9, |it| it.brokers[1].flush = Some(500)),
         ("SlowDisk", 9, |it| it.brokers[1].flush = Some(NEVER)),
-        ("SlowDisk(500", 9, |it| (it.brokers[1].flush, it.brokers[2].flush) = (Some(500), Some(100))),
+        ("SlowDisk(500", 9, |it| {
+            it.brokers[1].flush = Some(500);
+            it.brokers[2].flush = Some(100);
+        }),
         ("SlowDisk", 0, |it| {
             for second in 0..29 {
                 it.brokers[1].flush = Some(if second % 4 == 0 { NEVER } else { 0 });
@@ -328,10 +331,16 @@ fn a_broker_has_a_handicap_if_others_can_change_the_metadata_much_better() {
             it.network = |_, _, _, _| None;
         }),
         (None, |it| it.brokers[0].flush = Some(500)),
-        (None, |it| (it.brokers[0].flush, it.may_drain) = (None, false)),
+        (None, |it| {
+            it.brokers[0].flush = None;
+            it.may_drain = false;
+        }),
         (None, |it| it.network = |a, b, _, _| ((a, b) != (0, 1)).then_some(0)),
         (Some(Handicap::Stuck), |it| it.brokers[0].flush = None),
-        (Some(Handicap::Stale), |it| (it.brokers[0].flush, it.brokers[2].epoch) = (Some(NEVER), 1)),
+        (Some(Handicap::Stale), |it| {
+            it.brokers[0].flush = Some(NEVER);
+            it.brokers[2].epoch = 1;
+        }),
         (Some(Handicap::Isolated(Some(BrokerId(1)))), |it| it.network = |a, _, _, _| (a != 0).then_some(0)),
         (Some(Handicap::Isolated(Some(BrokerId(2)))), |it| {
             it.network = |_, _, _, _| None;

@@ -167,8 +167,11 @@ impl ShareGroup {
                 delivery.first_partitions = partition_count(work.env.catalog, partition.topic);
             }
             for run in &mut delivery.runs {
-                run.lock.iter_mut().for_each(|lock| (lock.until, lock.custody) = (until, Custody::new(now)));
-                run.lock.iter_mut().for_each(|lock| lock.until = lock.holder_end(&rules).unwrap_or(lock.until));
+                if let Some(lock) = &mut run.lock {
+                    lock.until = until;
+                    lock.custody = Custody::new(now);
+                    lock.until = lock.holder_end(&rules).unwrap_or(until);
+                }
                 if let Some(RecordState::Backoff(end, due)) = &mut run.hold {
                     *end =
                         rules.instant_of(*due, settings.max_backoff.max(settings.backoff).max(settings.lock_duration));

@@ -139,7 +139,8 @@ impl Security {
     }
 
     pub(crate) fn remove_marks(&mut self) {
-        (self.copied_acls, self.copied_quotas) = Default::default();
+        self.copied_acls = Sorted::default();
+        self.copied_quotas = Sorted::default();
     }
 
     pub(crate) fn apply(&mut self, change: &SecurityChange) {

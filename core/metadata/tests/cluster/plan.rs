@@ -91,7 +91,11 @@ impl Plan {
                 plan.fault_every = 40_000;
                 plan.disk.1 = rng.pick(&[5_000, 40_000]);
             }
-            Profile::Wipe => (plan.blocks, plan.crashes, plan.wipes) = (200, 200, 400),
+            Profile::Wipe => {
+                plan.blocks = 200;
+                plan.crashes = 200;
+                plan.wipes = 400;
+            }
             Profile::Founding => {
                 plan.blocks = 500;
                 plan.crashes = 400;
@@ -105,8 +109,15 @@ impl Plan {
                 plan.acceptors = 300;
                 plan.brokers = 5;
             }
-            Profile::Pair => (plan.brokers, plan.crashes) = (2, 400),
-            Profile::Alone => (plan.brokers, plan.crashes, plan.blocks) = (1, 500, 0),
+            Profile::Pair => {
+                plan.brokers = 2;
+                plan.crashes = 400;
+            }
+            Profile::Alone => {
+                plan.brokers = 1;
+                plan.crashes = 500;
+                plan.blocks = 0;
+            }
         }
         plan
     }

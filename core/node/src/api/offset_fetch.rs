@@ -110,7 +110,10 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
                     response.topics.extend(topics.iter().filter_map(with_id));
                 }
                 Ok(topics) => response.topics = topics.iter().map(new_topic).collect(),
-                Err(error) => (response.error_code, response.topics) = (error.code(), Vec::new()),
+                Err(error) => {
+                    response.error_code = error.code();
+                    response.topics = Vec::new();
+                }
             }
         }
         wire::encode_body(&OffsetFetchResponse::default().with_groups(responses), version)

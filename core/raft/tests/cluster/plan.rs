@@ -149,7 +149,11 @@ impl Plan {
                 plan.crashes = 150;
                 plan.fault_every = 30_000;
             }
-            Profile::Retention => (plan.retention, plan.blocks, plan.crashes) = (400, 300, 200),
+            Profile::Retention => {
+                plan.retention = 400;
+                plan.blocks = 300;
+                plan.crashes = 200;
+            }
             Profile::Figure8 => {
                 plan.blocks = 700;
                 plan.crashes = 500;
@@ -219,7 +223,12 @@ impl Plan {
                 plan.produce_every = 10_000;
                 plan.loss = 0;
             }
-            Profile::Wipe => (plan.spares, plan.wipes, plan.blocks, plan.crashes) = (0, 100, 400, 200),
+            Profile::Wipe => {
+                plan.spares = 0;
+                plan.wipes = 100;
+                plan.blocks = 400;
+                plan.crashes = 200;
+            }
             _ => {}
         }
     }

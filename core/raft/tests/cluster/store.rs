@@ -90,7 +90,10 @@ impl Store {
     /// leaves nothing to do, since log recovery has already truncated the log.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
-            Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),
+            Record::Vote { epoch, voted_for } => {
+                self.epoch = *epoch;
+                self.voted_for = *voted_for;
+            }
             Record::Epoch(epoch_marker) => {
                 self.epochs.retain(|epoch, start| *epoch < epoch_marker.epoch && *start <= epoch_marker.start);
                 self.epochs.insert(epoch_marker.epoch, epoch_marker.start);

@@ -421,7 +421,10 @@ impl IntegrityTasks {
             IntegrityResult::Checked { .. }
             | IntegrityResult::RepairData { .. }
             | IntegrityResult::NextIntact { .. } => {}
-            IntegrityResult::Filled { next } => (repair.at, repair.refusals) = (next, 0),
+            IntegrityResult::Filled { next } => {
+                repair.at = next;
+                repair.refusals = 0;
+            }
             IntegrityResult::Rebuilding { rebuild, step } => {
                 if let Some(failure) = repair.rebuild_advanced(rebuild, step, partition, &mut self.abandoned) {
                     return self.repair_step_done(now, failure, state);

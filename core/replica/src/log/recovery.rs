@@ -19,9 +19,12 @@ use millrace_storage::{
 };
 use millrace_types::{LeaderEpoch, Now, Offset};
 
+use super::compaction::CompactionState;
+use super::truncation::PendingTruncation;
 use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
 use crate::event::ReplicaEffect;
+use crate::flush::PendingFlushes;
 
 /// The records that were lost to corruption found when the log was opened.
 #[derive(Debug)]
@@ -96,7 +99,9 @@ impl LogWriter {
     /// Goes on with the recovered log, and forgets the work that the failure has left unfinished.
     pub(crate) fn finish_reopening(&mut self, done: ReopenedLog, now: Now) -> Result<Recovery, LogError> {
         let recovery = self.log.finish_reopening(done, now)?;
-        (self.flushing, self.truncating, self.compacting) = Default::default();
+        self.flushing = PendingFlushes::default();
+        self.truncating = PendingTruncation::default();
+        self.compacting = CompactionState::default();
         Ok(recovery)
     }
 

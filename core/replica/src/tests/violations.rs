@@ -152,7 +152,10 @@ fn every_invariant_is_checked() {
             Invariant::FlushedBelowEnd => changed(|log| log.flushed = 7),
             Invariant::EndNeverFalls => changed(|log| log.end = 5),
             Invariant::HighWatermarkNeverFalls => changed(|log| log.high_watermark = 2),
-            Invariant::EpochNeverFalls => changed(|log| (log.epoch, log.is_truncating) = (3, true)),
+            Invariant::EpochNeverFalls => changed(|log| {
+                log.epoch = 3;
+                log.is_truncating = true;
+            }),
             Invariant::LogEpochNeverFalls => changed(|log| log.log_epoch = 1),
             Invariant::LogEpochBelowEpoch => a_follower_stops(later_epoch),
             Invariant::CountedRecordsAreStored => a_leader_that_counts_missing_records_stops(),

@@ -44,7 +44,10 @@ impl Cache {
                 continue;
             }
             let Some(loaded) = slot.loaded.clone() else {
-                self.slots.entry(part.id).and_modify(|slot| (slot.since, slot.consumer) = (now, consumer));
+                self.slots.entry(part.id).and_modify(|slot| {
+                    slot.since = now;
+                    slot.consumer = consumer;
+                });
                 self.release_skipped(now, consumer, part.id);
                 return Err(miss(now, Some(part.id), self.next_attempt(&part).is_some()));
             };

@@ -261,7 +261,10 @@ impl RepairReader {
                 tracing::warn!(partition = %context.log.partition(), %error, "cannot read the store to repair corrupt records; will retry");
                 self.paused_until = context.now.after(self.backoff.pause());
             }
-            None => (self.call, self.unsent) = (Some((request.clone(), None)), Some(request.clone())),
+            None => {
+                self.call = Some((request.clone(), None));
+                self.unsent = Some(request.clone());
+            }
         }
         Err(RepairAnswer::Pending)
     }

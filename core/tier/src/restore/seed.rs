@@ -199,7 +199,8 @@ impl Seed {
             self.chosen = (manifest.unwrap_or_default(), restore_epoch(generation_above(last.epoch)));
             tracing::error!(partition = %self.partition, "the only replica has lost its log, and begins with the records in the store; those that were not uploaded are lost");
             if manifest.is_none() {
-                (self.manifest, self.entries) = Default::default();
+                self.manifest = Manifest::default();
+                self.entries.clear();
                 return self.find_start(&partition_path);
             }
         } else if !source.is_restored {

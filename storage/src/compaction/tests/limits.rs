@@ -64,7 +64,10 @@ fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_is_gone() {
         let mut rig = Rig::new(1);
         rig.configure(|config, _| config.producer_expiration_ms = 0);
         // Segments from different periods of `segment.ms` are not merged, so the snapshot between them stays.
-        rig.configure(|config, _| (config.retention_ms, config.segment_ms) = (100 * DELAY, DELAY));
+        rig.configure(|config, _| {
+            config.retention_ms = 100 * DELAY;
+            config.segment_ms = DELAY;
+        });
         rig.append(By::Anonymous, "k=1");
         rig.append(By::Transactional(7), "a=1");
         rig.seal();
@@ -124,7 +127,10 @@ fn a_consumer_skips_a_batch_whose_remaining_records_are_behind_it() {
 #[test]
 fn a_batch_of_thousands_of_records_is_compacted_in_chunks() {
     let mut rig = Rig::new(1);
-    rig.configure(|config, compaction| (config.segment_bytes, compaction.map_bytes) = (1 << 20, 24 * 1500));
+    rig.configure(|config, compaction| {
+        config.segment_bytes = 1 << 20;
+        compaction.map_bytes = 24 * 1500;
+    });
     let record = |at: u32| if at == 2900 { "k5".to_owned() } else { format!("k{}={at}", at % 1400) };
     rig.segment(&(0..3000).map(record).collect::<Vec<_>>().join(" "));
     rig.pass();

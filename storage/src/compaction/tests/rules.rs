@@ -168,7 +168,10 @@ fn aborted_records_go_at_once_and_replace_nothing() {
 #[test]
 fn a_marker_stays_as_long_as_a_batch_of_its_transaction() {
     let mut rig = Rig::new(1);
-    rig.configure(|config, _| (config.producer_expiration_ms, config.segment_bytes) = (0, 100));
+    rig.configure(|config, _| {
+        config.producer_expiration_ms = 0;
+        config.segment_bytes = 100;
+    });
     rig.append(By::Transactional(7), "a=1");
     rig.end_transaction(7, Commit);
     rig.segment("b=1");
@@ -281,7 +284,10 @@ fn the_scrub_does_not_apply_its_position_to_a_rewritten_segment() {
 #[test]
 fn retention_deletes_old_records_of_a_compacted_log_in_time() {
     let mut rig = Rig::new(1);
-    rig.configure(|config, _| (config.retention_ms, config.segment_ms) = (5 * DELAY, DELAY));
+    rig.configure(|config, _| {
+        config.retention_ms = 5 * DELAY;
+        config.segment_ms = DELAY;
+    });
     for batches in ["a=1", "old=1", "a=2"] {
         rig.wall += 2 * DELAY;
         rig.segment(batches);
@@ -296,7 +302,10 @@ fn retention_deletes_old_records_of_a_compacted_log_in_time() {
 #[test]
 fn a_pass_is_due_by_the_dirty_ratio_or_the_maximum_lag_but_not_before_the_minimum_lag() {
     let mut rig = Rig::new(1);
-    rig.configure(|_, compaction| (compaction.min_lag_ms, compaction.max_lag_ms) = (DELAY, 5 * DELAY));
+    rig.configure(|_, compaction| {
+        compaction.min_lag_ms = DELAY;
+        compaction.max_lag_ms = 5 * DELAY;
+    });
     rig.segment("a=1|b=1|c=1");
     assert!(!rig.is_due() && rig.pass().is_none());
     rig.wall += DELAY;

@@ -186,7 +186,10 @@ impl Options {
         options.safety_ms = own.writes_ms;
         options.cluster.churned_clients = false;
         options.check_interval_ms = 500;
-        options.topics.iter_mut().for_each(|topic| (topic.partitions, topic.segment_ms) = (1, Some(300)));
+        for topic in &mut options.topics {
+            topic.partitions = 1;
+            topic.segment_ms = Some(300);
+        }
         let writers = options.exactly_once.as_mut()?;
         writers.writers = 1;
         writers.keyed_gap = 150_000;

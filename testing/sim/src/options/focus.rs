@@ -69,7 +69,11 @@ impl Options {
         own.set("transaction.state.log.min.isr", 1);
         match rng.below(3) {
             // Calls between brokers are often overtaken by an election.
-            0 => (own.unseat_percent, self.faults.transfer_ms, self.cluster.wire_delay.1) = (5, 20, 3_000),
+            0 => {
+                own.unseat_percent = 5;
+                self.faults.transfer_ms = 20;
+                self.cluster.wire_delay.1 = 3_000;
+            }
             // A coordinator without other replicas stays away for longer than a transaction may be open.
             1 => {
                 own.set("transaction.state.log.replication.factor", 1);

@@ -165,9 +165,10 @@ impl Options {
             self.safety_ms = 5_000;
             self.records = 50;
             self.send_gap = 200_000;
-            self.topics
-                .iter_mut()
-                .for_each(|topic| (topic.replicas, topic.min_in_sync) = (2, topic.min_in_sync.min(2)));
+            for topic in &mut self.topics {
+                topic.replicas = 2;
+                topic.min_in_sync = topic.min_in_sync.min(2);
+            }
         }
     }
 

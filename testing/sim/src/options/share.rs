@@ -153,7 +153,10 @@ impl Options {
             topic.flush_messages = 1;
             topic.retention.take_if(|(key, _)| *key == "retention.bytes" && queue.delay_ms > 0);
         }
-        self.share.iter_mut().for_each(|own| (own.from_earliest, own.queue) = (true, Some(queue)));
+        if let Some(own) = &mut self.share {
+            own.from_earliest = true;
+            own.queue = Some(queue);
+        }
         // The state of a queue with many runs is larger than the records of other groups.
         self.exactly_once.iter_mut().for_each(|own| own.set("offsets.topic.segment.bytes", 16 * 32_768));
         // These runs are longer than the tiered ones, and a manifest must fit into the cache.

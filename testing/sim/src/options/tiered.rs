@@ -79,7 +79,10 @@ impl Options {
             own.depose_percent = if own.forces { 0 } else { 10 };
             // The runs have no other faults of machines. The reset keeps them from counting as calm.
             self.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
-            self.exactly_once.iter_mut().for_each(|own| (own.isolate_percent, own.interrupt_percent) = (0, 0));
+            if let Some(own) = &mut self.exactly_once {
+                own.isolate_percent = 0;
+                own.interrupt_percent = 0;
+            }
         }
         self.safety_ms = rng.between(800, 2_000);
         self.tiered = Some(own);

@@ -148,10 +148,19 @@ impl Options {
             own.set("log.cleaner.backoff.ms", 500);
             own.set("group.consumer.heartbeat.interval.ms", 300);
         }
-        self.tiered.iter_mut().for_each(|own| (own.segment_ms, own.delay) = (1_000, own.delay.min(3_000)));
-        self.keys.iter_mut().for_each(|own| (own.writers, own.gap) = (2, 300_000));
+        if let Some(own) = &mut self.tiered {
+            own.segment_ms = 1_000;
+            own.delay = own.delay.min(3_000);
+        }
+        if let Some(own) = &mut self.keys {
+            own.writers = 2;
+            own.gap = 300_000;
+        }
         self.share.iter_mut().for_each(|own| own.workers = own.workers.min(2));
-        self.security.iter_mut().for_each(|own| (own.change_ms, own.lifetime_ms) = (600, 4 * own.lifetime_ms));
+        if let Some(own) = &mut self.security {
+            own.change_ms = 600;
+            own.lifetime_ms = 4 * own.lifetime_ms;
+        }
     }
 
     /// Whether the brokers take restore points.

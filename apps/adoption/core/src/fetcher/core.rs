@@ -205,7 +205,10 @@ impl MirrorFetcher {
             let stop = old.and_then(|old| old.final_stop);
             let kept = is_same.then(|| former.remove(&key)).flatten();
             let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
-            self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
+            self.sessions.change(&key, &mut partition, |one| {
+                one.topic = Arc::clone(topic);
+                one.final_stop = stop;
+            });
             partition.notes_gaps = image.membership().supports(Feature::MirrorGaps);
             partition.delete_delay = deletions::delay(&image, topic);
             self.partitions.insert(key, partition);

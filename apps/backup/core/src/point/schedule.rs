@@ -134,7 +134,8 @@ async fn tend(host: &dyn Host, taker: &mut PointWriter, followed: &mut Option<u6
     if let Some((topic, None)) = health.points().orders.erase {
         let end = taker.catalog.erase(host, &topic).await.map_err(|error| error.to_string());
         health.note_points(|status| {
-            (status.orders.erase, status.orders.erased_at) = (Some((topic, Some(end))), host.now().instant)
+            status.orders.erase = Some((topic, Some(end)));
+            status.orders.erased_at = host.now().instant;
         });
     }
 }

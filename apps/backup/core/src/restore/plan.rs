@@ -232,7 +232,10 @@ impl Plan {
                     self.rejected.insert(path.clone(), error.to_string());
                 }
                 // A deleted topic is only in earlier points.
-                Err(error @ Error::Missing(_)) => (self.point, lacking) = (None, Some(error)),
+                Err(error @ Error::Missing(_)) => {
+                    self.point = None;
+                    lacking = Some(error);
+                }
                 result => {
                     result?;
                     break;

@@ -61,18 +61,61 @@ fn each_cause_is_named_alone_and_with_its_remedy() {
     let faults: [(Fault, &str, &str); OF_PARTITION.len() + OF_QUEUE.len()] = [
         (|it| it.has_leader = false, "jobs-0 has no leader", "millrace explain jobs"),
         (|it| it.backlog.refusal = Some("the remedy".into()), "refuses producers", "the remedy"),
-        (|it| (it.counts.lost, it.backlog.log_start) = (1, 12), "3 jobs of jobs-0 are lost", "Send them again"),
+        (
+            |it| {
+                it.counts.lost = 1;
+                it.backlog.log_start = 12;
+            },
+            "3 jobs of jobs-0 are lost",
+            "Send them again",
+        ),
         (|it| it.counts.problem = Some("the remedy".into()), "their dead letters", "the remedy"),
         (|it| it.counts.room = DelayCapacity::Full, "lacks memory", "memory.budget.bytes"),
         (|it| it.backlog.is_unreadable = true, "cannot read", "millrace explain jobs"),
-        (|it| (it.backlog.stable, it.backlog.oldest) = (10, Some(1)), "open transaction", "transaction list"),
-        (|it| (it.counts.workers, it.counts.running) = (0, 0), "no worker", "queue work"),
+        (
+            |it| {
+                it.backlog.stable = 10;
+                it.backlog.oldest = Some(1);
+            },
+            "open transaction",
+            "transaction list",
+        ),
+        (
+            |it| {
+                it.counts.workers = 0;
+                it.counts.running = 0;
+            },
+            "no worker",
+            "queue work",
+        ),
         (|it| it.counts.expired_locks = 2, "have expired", "share.record.lock.duration.ms"),
         (|it| it.counts.longest_run = Duration::from_secs(31), "for 31 s", "restart it"),
-        (|it| (it.counts.is_full, it.counts.idle_workers) = (true, 1), "record.locks is reached", "Raise it"),
-        (|it| (it.counts.blocked, it.counts.idle_workers) = (4, 1), "of their key", "more keys"),
+        (
+            |it| {
+                it.counts.is_full = true;
+                it.counts.idle_workers = 1;
+            },
+            "record.locks is reached",
+            "Raise it",
+        ),
+        (
+            |it| {
+                it.counts.blocked = 4;
+                it.counts.idle_workers = 1;
+            },
+            "of their key",
+            "more keys",
+        ),
         (|it| it.counts.retrying = 2, "have failed", "queue retry"),
-        (|it| (it.backlog.oldest, it.counts.idle_workers, it.counts.running) = (Some(1), 1, 0), "take none", "poll"),
+        (
+            |it| {
+                it.backlog.oldest = Some(1);
+                it.counts.idle_workers = 1;
+                it.counts.running = 0;
+            },
+            "take none",
+            "poll",
+        ),
         (|it| it.backlog.oldest = Some(1), "are busy", "Add workers"),
         (|it| it.partitions = 0, "was deleted", "queue create"),
         (|it| it.facts.deleted = vec!["old".into()], "old were deleted", "share.topics=jobs"),
@@ -86,7 +129,10 @@ fn each_cause_is_named_alone_and_with_its_remedy() {
         let (_, texts) = with(fault);
         assert!(matches!(&texts[..], [text] if text.contains(cause) && text.contains(remedy)), "{cause}: {texts:?}");
     }
-    let (_, texts) = with(|it| (it.has_leader, it.partitions) = (false, 50));
+    let (_, texts) = with(|it| {
+        it.has_leader = false;
+        it.partitions = 50;
+    });
     assert!(matches!(&texts[..], [text] if text.contains("49 more")), "{texts:?}");
 }
 
@@ -97,10 +143,28 @@ fn an_unknown_figure_is_never_zero() {
         (lag.records, lag.seconds)
     };
     assert_eq!(waiting(|it| it.has_leader = false), (None, None));
-    assert_eq!(waiting(|it| (it.has_hidden, it.partitions) = (true, 0)), (None, None));
+    assert_eq!(
+        waiting(|it| {
+            it.has_hidden = true;
+            it.partitions = 0;
+        }),
+        (None, None)
+    );
     assert_eq!(waiting(|it| it.backlog.oldest = None), (Some(5), None));
-    assert_eq!(waiting(|it| (it.backlog.oldest, it.backlog.delayed) = (Some(NOW + 1), 1)), (Some(5), None));
-    assert_eq!(waiting(|it| (it.backlog.oldest, it.backlog.due) = (None, 0)), (Some(0), Some(0.0)));
+    assert_eq!(
+        waiting(|it| {
+            it.backlog.oldest = Some(NOW + 1);
+            it.backlog.delayed = 1;
+        }),
+        (Some(5), None)
+    );
+    assert_eq!(
+        waiting(|it| {
+            it.backlog.oldest = None;
+            it.backlog.due = 0;
+        }),
+        (Some(0), Some(0.0))
+    );
 }
 
 #[test]
@@ -113,10 +177,20 @@ fn an_order_over_more_delayed_jobs_than_fit_gets_a_warning() {
 fn one_job_is_named_in_the_singular() {
     let faults: [Fault; 6] = [
         |it| it.counts.lost = 1,
-        |it| (it.counts.dead, it.counts.problem) = (1, Some("the remedy".into())),
-        |it| (it.counts.workers, it.counts.running, it.backlog.due) = (0, 0, 1),
+        |it| {
+            it.counts.dead = 1;
+            it.counts.problem = Some("the remedy".into());
+        },
+        |it| {
+            it.counts.workers = 0;
+            it.counts.running = 0;
+            it.backlog.due = 1;
+        },
         |it| it.counts.expired_locks = 1,
-        |it| (it.counts.blocked, it.counts.idle_workers) = (1, 1),
+        |it| {
+            it.counts.blocked = 1;
+            it.counts.idle_workers = 1;
+        },
         |it| it.counts.retrying = 1,
     ];
     for (fault, verb) in faults.into_iter().zip(["is", "waits", "waits", "has", "waits", "has"]) {

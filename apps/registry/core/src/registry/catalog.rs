@@ -196,10 +196,17 @@ impl Catalog {
             let guid = stated.get().unwrap_or_else(|| contract::guid(&definition));
             let states_guid = stated.get().is_some();
             let arrival = self.next_arrival;
-            let (identity, described) = Default::default();
             self.bytes += definition.size();
             self.next_arrival = arrival + 1;
-            let stored = Arc::new(StoredSchema { key, definition, arrival, guid, states_guid, identity, described });
+            let stored = Arc::new(StoredSchema {
+                key,
+                definition,
+                arrival,
+                guid,
+                states_guid,
+                identity: OnceLock::new(),
+                described: Mutex::default(),
+            });
             self.guids.insert((guid, arrival));
             self.arrivals.insert(arrival, Arc::clone(&stored));
             (stored, BTreeSet::new())

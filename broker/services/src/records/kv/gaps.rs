@@ -38,7 +38,8 @@ impl Watch {
         match bounds(&self.kv_store).await {
             // Another leader may still have a tombstone that the scanned one has removed.
             Ok(_) if epoch.is_none() || epoch != self.epoch() => {
-                (found.hits, found.unread) = Default::default();
+                found.hits = Vec::new();
+                found.unread.clear();
                 Ok(())
             }
             Ok(page) if page.complete_from <= self.complete_from => Ok(()),
@@ -47,7 +48,8 @@ impl Watch {
                 kv::check_complete(position(cursor).unwrap_or(0).max(1), &page).map_err(|it| gone(it.to_string()))
             }
             Err(error) if matches!(error.status().0, 429 | 500..) => {
-                (found.hits, found.unread) = Default::default();
+                found.hits = Vec::new();
+                found.unread.clear();
                 found.stopped = Stopped::End;
                 found.unreachable.insert(self.kv_store.partition, error.message().to_owned());
                 Ok(())

@@ -74,7 +74,8 @@ impl Decoding {
     pub(super) fn learn(&mut self, asked: BTreeSet<Name>, found: Decoder) {
         let added = found.schemas.keys().filter(|id| !self.decoder.schemas.contains_key(id)).count();
         if self.decoder.schemas.len() + added > Decoder::IDS_MAX || self.asked.len() >= ASKED_MAX {
-            (self.decoder, self.asked) = Default::default();
+            self.decoder = Decoder::default();
+            self.asked.clear();
         }
         self.asked.extend(asked);
         self.decoder.schemas.extend(found.schemas);

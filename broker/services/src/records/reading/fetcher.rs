@@ -50,17 +50,16 @@ impl<'a> Fetcher<'a> {
         let fetch_bytes = FETCH_BYTES.min(memory / 6);
         let lane = |range: &Range<Offset>| PartitionCursor::new(order, range.clone()).within(fetch_bytes);
         let lanes = ranges.iter().map(|(partition, range)| (*partition, lane(range))).collect();
-        let (failing, pauses, throttled, unreachable) = Default::default();
         Self {
             source,
             lanes,
             preferred,
-            failing,
-            pauses,
+            failing: BTreeMap::new(),
+            pauses: BTreeMap::new(),
             quota_end: Instant::ZERO,
-            throttled,
+            throttled: None,
             fetch_bytes,
-            unreachable,
+            unreachable: Reasons::new(),
         }
     }
 

@@ -126,14 +126,13 @@ impl Finder {
     ) -> Self {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
-        let (hits, skipped) = Default::default();
         Self {
             topic,
             answer_bytes: goal.answer_bytes,
             goal,
             host,
             partitions,
-            hits,
+            hits: BTreeMap::new(),
             hit_bytes: 0,
             bar: None,
             is_late: false,
@@ -143,7 +142,7 @@ impl Finder {
             yielded: 0,
             transaction: None,
             has_moved: false,
-            skipped,
+            skipped: Vec::new(),
             decoding: Decoding::default(),
             missing: None,
             unreachable: Reasons::new(),

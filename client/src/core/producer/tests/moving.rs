@@ -87,7 +87,10 @@ fn disturb(brokers: &mut Brokers, random: &mut Random, core: &mut ProducerCore, 
             }
             brokers.fail_over(random, net);
         }
-        3 => (net.dead, net.stopped) = (Vec::new(), Vec::new()),
+        3 => {
+            net.dead = Vec::new();
+            net.stopped = Vec::new();
+        }
         _ => {}
     }
 }

@@ -107,13 +107,12 @@ impl World {
             (id.0, Side { core, directory, limits: BTreeMap::new(), transfers: Vec::new() })
         };
         let sides = image.brokers().keys().map(side).collect();
-        let (cuts, events) = Default::default();
         let mut world = Self {
             ms: 0,
             image,
             sides,
-            cuts,
-            events,
+            cuts: BTreeSet::new(),
+            events: VecDeque::new(),
             skipped: 0,
             partition_bytes: 0,
             space: BTreeMap::new(),

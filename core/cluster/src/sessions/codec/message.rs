@@ -42,7 +42,11 @@ impl PeerMessage {
         }
         match &mut self.message {
             _ if protocol >= 4 => {}
-            Message::Fetch(request) => (request.prefix, request.keeps_tombstones, request.nonce) = (None, None, 0),
+            Message::Fetch(request) => {
+                request.prefix = None;
+                request.keeps_tombstones = None;
+                request.nonce = 0;
+            }
             Message::FetchResponse(response) => {
                 response.compacted.cleaned = 0;
                 response.keeps_tombstones = false;

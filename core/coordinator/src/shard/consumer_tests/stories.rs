@@ -190,7 +190,10 @@ fn a_pattern_is_expanded_once_for_all_subscriptions_that_share_it() {
 
 #[test]
 fn invalid_requests_and_limits_leave_no_trace() {
-    let mut stage = Stage::new(|config| (config.consumer.max_size, config.max_record_bytes) = (1, 1_000));
+    let mut stage = Stage::new(|config| {
+        config.consumer.max_size = 1;
+        config.max_record_bytes = 1_000;
+    });
     let join = || full("one", 0, &[]);
     for (request, error) in [
         (plain("one", 0), ErrorCode::InvalidRequest),

@@ -56,7 +56,8 @@ impl Walk {
             10..=12 => self.give_up(who),
             13 => self.leave(who),
             14 if who < MODERN => {
-                (self.clients[who].subscription, self.clients[who].sends_all) = (usize::from(number) % 4, true)
+                self.clients[who].subscription = usize::from(number) % 4;
+                self.clients[who].sends_all = true;
             }
             14 => {}
             15 => self.change_topic(["a", "b", "c"][who % 3], number),

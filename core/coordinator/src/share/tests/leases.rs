@@ -13,7 +13,10 @@ use crate::*;
 const TTL: Option<Duration> = Some(Duration::from_secs(100));
 
 fn stage() -> Stage {
-    Stage::new(|config| (config.share.is_queue, config.share.max_lock_duration) = (true, Duration::from_secs(250)))
+    Stage::new(|config| {
+        config.share.is_queue = true;
+        config.share.max_lock_duration = Duration::from_secs(250);
+    })
 }
 
 /// Fetches from a partition with two jobs.

@@ -175,8 +175,10 @@ fn a_key_waits_for_a_worker_that_is_out_of_reach() {
         |stage| stage.config.share.session_timeout = Duration::from_secs(29),
     ];
     for (kind, lose) in losses.into_iter().enumerate() {
-        let mut queue =
-            Queue::new([(1, 0); 2], |it| (it.is_ordered, it.lock_duration) = (true, Duration::from_secs(30)));
+        let mut queue = Queue::new([(1, 0); 2], |it| {
+            it.is_ordered = true;
+            it.lock_duration = Duration::from_secs(30);
+        });
         assert_eq!(queue.fetch("a", 9), [0]);
         lose(&mut queue.stage);
         assert_eq!(queue.fetch("b", 9), [], "{kind}");
@@ -275,7 +277,10 @@ fn the_back_off_of_a_removed_job_lasts_no_longer_than_a_lock() {
 #[test]
 fn later_jobs_of_a_key_wait_with_its_delayed_one() {
     let jobs = [(1, 500)].into_iter().chain([(1, 0); 150]).chain([(2, 0)]);
-    let mut queue = Queue::new(jobs, |it| (it.is_ordered, it.max_locks) = (true, 100));
+    let mut queue = Queue::new(jobs, |it| {
+        it.is_ordered = true;
+        it.max_locks = 100;
+    });
     assert_eq!(queue.fetch("a", 9), [151]);
     queue.stage.restart();
     queue.pass(500);
@@ -288,7 +293,9 @@ fn later_jobs_of_a_key_wait_with_its_delayed_one() {
 #[test]
 fn a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key() {
     let mut queue = Queue::new([(1, 0), (2, 0), (1, 0)], |it| {
-        (it.is_ordered, it.has_dead_letters, it.delivery_limit) = (true, true, 2)
+        it.is_ordered = true;
+        it.has_dead_letters = true;
+        it.delivery_limit = 2;
     });
     assert_eq!(queue.fetch("a", 9), [0, 1]);
     queue.decide("a", 0, REJECT);
@@ -383,7 +390,10 @@ fn deleted_records_and_deleted_groups_leave_no_page() {
 fn the_bytes_that_are_written_grow_with_the_jobs_and_no_faster() {
     let written = |count: i64, key: u64| {
         let jobs = (0..count).map(|at| (key, if key == 0 { 1 + at * 7_919 % 1_000 } else { 0 }));
-        let mut queue = Queue::new(jobs, |it| (it.is_ordered, it.max_locks) = (key != 0, 100));
+        let mut queue = Queue::new(jobs, |it| {
+            it.is_ordered = key != 0;
+            it.max_locks = 100;
+        });
         let mut done = queue.fetch("a", 100);
         queue.pass(1_000);
         for _ in 0..count {

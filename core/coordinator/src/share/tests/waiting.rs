@@ -42,7 +42,10 @@ fn retries_and_new_jobs_take_turns() {
 fn a_key_with_a_backlog_holds_up_no_other() {
     for ack in [RELEASE, AckType::Reject] {
         let jobs = [(1, 0); 500].into_iter().chain([(2, 0)]);
-        let mut queue = Queue::paced(jobs, |it| (it.is_ordered, it.max_locks) = (true, 100));
+        let mut queue = Queue::paced(jobs, |it| {
+            it.is_ordered = true;
+            it.max_locks = 100;
+        });
         assert_eq!([queue.round(ack, |_| 0), queue.round(ACCEPT, |_| 0)], [[0], [500]]);
         queue.stage.restart();
         assert_eq!((queue.fetch("a", 500), queue.counts().blocked), (vec![], 499));
@@ -225,7 +228,10 @@ fn the_command_ends_the_back_off_that_a_close_has_left() {
 #[test]
 fn the_command_frees_no_job_that_may_still_run() {
     for is_queue in [false, true] {
-        let mut queue = Queue::paced([(1, 0)], |it| (it.is_ordered, it.is_queue) = (true, is_queue));
+        let mut queue = Queue::paced([(1, 0)], |it| {
+            it.is_ordered = true;
+            it.is_queue = is_queue;
+        });
         assert_eq!(queue.round(RELEASE, |_| 0), [0]);
         queue.pass(1_000);
         assert_eq!(queue.fetch("a", 500), [0]);
@@ -247,7 +253,10 @@ fn a_key_waits_for_a_lost_worker_through_the_finalization() {
     ];
     for (kind, event) in events.into_iter().enumerate() {
         for (has_failed, lag) in [(false, 0), (true, 0), (false, 5_000), (true, 5_000)] {
-            let mut queue = Queue::paced([(1, -lag); 2], |it| (it.is_ordered, it.is_queue) = (true, false));
+            let mut queue = Queue::paced([(1, -lag); 2], |it| {
+                it.is_ordered = true;
+                it.is_queue = false;
+            });
             if has_failed {
                 assert_eq!(queue.round(RELEASE, |_| 0), [0]);
                 queue.pass(1_000);

@@ -228,7 +228,10 @@ fn jobs_of_three_minutes_after_quick_ones_run_once_if_each_is_acknowledged() {
 
 #[test]
 fn a_hung_worker_without_a_buffer_holds_up_no_other_key() {
-    let mut queue = Queue::paced((1..5).map(|key| (key, 0)), |it| (it.is_ordered, it.max_jobs) = (true, 1));
+    let mut queue = Queue::paced((1..5).map(|key| (key, 0)), |it| {
+        it.is_ordered = true;
+        it.max_jobs = 1;
+    });
     queue.round(ACCEPT, |_| 1);
     assert_eq!([500, 499].map(|max| queue.fetch("a", max)), [vec![1], vec![]]);
     assert_eq!(queue.fetch("b", 500), [2]);

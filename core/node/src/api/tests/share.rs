@@ -172,7 +172,10 @@ impl Fixture {
 
     /// Fetches without waiting.
     fn fetch(&mut self, member: &'static str, max_records: i32) -> ShareFetchResponse {
-        self.send(member, |request| (request.max_wait_ms, request.max_records) = (0, max_records));
+        self.send(member, |request| {
+            request.max_wait_ms = 0;
+            request.max_records = max_records;
+        });
         self.received(member).expect("a response")
     }
 

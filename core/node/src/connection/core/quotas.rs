@@ -26,7 +26,8 @@ impl Connection {
     }
 
     pub(crate) fn clear_caches(&mut self) {
-        (self.state.decisions, self.state.confirmed) = Default::default();
+        self.state.decisions = Default::default();
+        self.state.confirmed = Default::default();
     }
 
     /// Whether the client has exceeded a quota, so that the connection neither accepts nor begins requests for a while.

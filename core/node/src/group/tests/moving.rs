@@ -22,8 +22,8 @@ struct Hosts {
 impl Hosts {
     fn new(seed: u64, min_in_sync: usize) -> Self {
         let cluster = Cluster::led(seed, 3, LogConfig::default(), min_in_sync);
-        let (calls, responses) = Default::default();
-        let mut hosts = Self { cluster, cores: BTreeMap::new(), calls, responses, next: 0 };
+        let mut hosts =
+            Self { cluster, cores: BTreeMap::new(), calls: BTreeMap::new(), responses: BTreeMap::new(), next: 0 };
         for at in 0..3 {
             hosts.start(at);
         }

@@ -38,17 +38,16 @@ impl Recorder {
             timing: Settings::default(),
             has_peers: true,
         };
-        let (writes, retries, jobs, store_requests, violations) = Default::default();
         Self {
             context,
             messages: Arc::default(),
-            writes,
-            retries,
-            jobs,
-            store_requests,
+            writes: Vec::new(),
+            retries: Vec::new(),
+            jobs: Vec::new(),
+            store_requests: Vec::new(),
             started: 0,
             is_unflushed: false,
-            violations,
+            violations: Vec::new(),
         }
     }
 

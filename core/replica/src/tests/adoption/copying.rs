@@ -48,7 +48,10 @@ pub(super) fn a_mirror_takes_only_copies_that_continue_its_log() {
 fn the_log_start_follows_the_sources_up_to_the_high_watermark() {
     let mut cluster = mirror(3);
     let start = 100 << 31;
-    let to_start = |copy: &mut SourceBatches| (copy.upto, copy.source_start) = (start, start);
+    let to_start = |copy: &mut SourceBatches| {
+        copy.upto = start;
+        copy.source_start = start;
+    };
     assert_eq!(copy_with(&mut cluster, &[], to_start), Err(ErrorCode::ThrottlingQuotaExceeded));
     cluster.work(0);
     assert_eq!(cluster.view(0).log.log_start(), 0);

@@ -73,7 +73,11 @@ impl Writer {
             id.push('+');
         }
         match Session::new(self.id.clone(), cx.options, cx.calm, &mut self.rng) {
-            Ok(session) => (self.session, self.remade, self.crash) = (session, true, Instant::NEVER),
+            Ok(session) => {
+                self.session = session;
+                self.remade = true;
+                self.crash = Instant::NEVER;
+            }
             Err(error) => cx.history.violated("simulator", format!("cannot create a producer: {error}")),
         }
     }

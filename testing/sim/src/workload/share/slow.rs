@@ -87,7 +87,10 @@ impl SlowWorker {
     fn restart(&mut self, cx: &mut Context<'_>) {
         self.give_up(cx, Stage::Outside);
         match subscribed(cx.now, &self.config, &mut self.rng) {
-            Ok(core) => (self.core, self.remade) = (core, true),
+            Ok(core) => {
+                self.core = core;
+                self.remade = true;
+            }
             Err(error) => cx.history.violated("simulator", format!("cannot create a worker: {error}")),
         }
     }

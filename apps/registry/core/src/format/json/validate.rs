@@ -188,7 +188,10 @@ impl Walk<'_> {
             let mut likely = None::<SchemaError>;
             for (_, id) in node.list(keyword) {
                 match self.attempt(*id, value, depth)? {
-                    Ok(more) => (fitting, ()) = (fitting + 1, evaluated.extend(more)),
+                    Ok(more) => {
+                        fitting += 1;
+                        evaluated.extend(more);
+                    }
                     Err(fault) => likely = likely.into_iter().chain([fault]).max_by_key(SchemaError::reach),
                 }
             }

@@ -109,7 +109,10 @@ fn thousands_of_takes_keep_no_session_and_no_delivery() {
         let holder = LeaseCall::holder(None, random);
         let connection = fixture.world.connect();
         fixture.sessions.insert("c", (connection, 0));
-        fixture.send("c", |request| (request.member_id, request.max_wait_ms) = (Some(text(&holder)), 0));
+        fixture.send("c", |request| {
+            request.member_id = Some(text(&holder));
+            request.max_wait_ms = 0;
+        });
         assert_eq!(acquired(&fixture.received("c").unwrap()), [(0, 0, 1)]);
         fixture.world.disconnect(connection);
         let call = ShareCall::Lease(LeaseCall { holder, step: LeaseStep::Confirm, jobs: Vec::new() });
