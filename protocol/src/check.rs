@@ -182,7 +182,11 @@ impl ValidBatches {
 
     /// Ends the wait that a header of the batch allows, so that its next check is final.
     pub fn end_wait(&mut self) {
-        self.contents.iter_mut().flat_map(|contents| &mut contents.keyed).for_each(KeyedBatch::end_wait);
+        if let Some(contents) = &mut self.contents
+            && let Some(keyed) = &mut contents.keyed
+        {
+            keyed.end_wait();
+        }
     }
 
     /// Number of records.

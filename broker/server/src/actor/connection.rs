@@ -229,7 +229,9 @@ impl Client {
         self.has_more = false;
         match self.socket.receive(self.local.pace.turn_end()) {
             ReadOutcome::Frame(frame) => {
-                self.unauthenticated_client.iter_mut().for_each(UnauthenticatedGuard::progress);
+                if let Some(guard) = &mut self.unauthenticated_client {
+                    guard.progress();
+                }
                 if !core.expects_bare_token() {
                     self.latencies.begin(&frame, self.local.shared.clock.instant());
                 }

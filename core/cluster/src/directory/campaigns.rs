@@ -234,7 +234,9 @@ mod tests {
         assert_eq!(campaigns.waiting(), 10, "each waits once");
         assert_eq!(campaigns.next(now, true).first_attempts, partitions(0..4));
         assert!(campaigns.deadline(true) > now);
-        partitions(1..3).into_iter().for_each(|partition| campaigns.done(partition));
+        for partition in partitions(1..3) {
+            campaigns.done(partition);
+        }
         assert_eq!(campaigns.next(now, true).first_attempts, partitions(4..6));
         assert_eq!(campaigns.next(now, true).first_attempts, []);
         let at_once = with_broken(Some(Mutation::CampaignAtOnce), || campaigns.next(now, true).first_attempts);
@@ -274,7 +276,9 @@ mod tests {
     fn permits_pass_on_to_retries_in_order_and_only_within_the_limit() {
         let mut campaigns = Campaigns::new(3);
         let now = Instant::ZERO;
-        partitions(0..4).into_iter().for_each(|partition| campaigns.begin(partition));
+        for partition in partitions(0..4) {
+            campaigns.begin(partition);
+        }
         assert_eq!([4, 5, 4].map(|number| campaigns.request(now, partition(number))), [false; 3]);
         assert_eq!((campaigns.waiting(), campaigns.deadline(true)), (2, Instant::NEVER));
         let passed = [0, 1, 2].map(|number| (campaigns.release(partition(number)), campaigns.next(now, true).retries));
@@ -329,7 +333,9 @@ mod tests {
         let mut campaigns = Campaigns::new(1);
         let now = Instant::ZERO;
         assert_eq!([0, 1].map(|number| campaigns.request(now, partition(number))), [true, false]);
-        partitions(0..2).into_iter().for_each(|partition| campaigns.done(partition));
+        for partition in partitions(0..2) {
+            campaigns.done(partition);
+        }
         assert!(campaigns.release(partition(0)));
         assert_eq!(campaigns.next(now, true).retries, partitions(1..2));
     }
