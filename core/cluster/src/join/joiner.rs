@@ -140,7 +140,7 @@ impl Joiner {
 
     /// Sends a discovery request to each address that has no result yet, neither an answer nor a failure. Sends it to
     /// all addresses if `again` is set, or if the content of the discovery request has changed.
-    fn discovery(&mut self, again: bool, out: &mut Vec<JoinEffect>) {
+    fn send_requests(&mut self, again: bool, out: &mut Vec<JoinEffect>) {
         let discovery = self.unformatted.discovery();
         let again = again || self.last_discovery.as_ref() != Some(&discovery);
         let targets = self.unformatted.targets();
@@ -188,15 +188,15 @@ impl Core for Joiner {
             JoinEvent::Start => self.reported.1 = now,
             JoinEvent::Timer => {}
             JoinEvent::Answered { token, answers } => {
-                let Some((name, _)) = self.pending.extract_if(.., |_, known| *known == token).next() else {
+                let Some((address, _)) = self.pending.extract_if(.., |_, known| *known == token).next() else {
                     return;
                 };
-                self.unformatted.note(name, answers);
+                self.unformatted.note(address, answers);
             }
         }
         self.decide(now, out);
         if !self.has_ended {
-            self.discovery(is_timer, out);
+            self.send_requests(is_timer, out);
             if is_timer {
                 self.pause(now, out);
             }

@@ -126,7 +126,7 @@ impl Judge {
             self.verdict = Some(Degradation::new(seen.me, symptom, is_drained));
         }
         let Some(own) = &mut self.verdict else { return };
-        if !own.is_over || (own.symptom.cause() == "link" && seen.has_slow_link()) {
+        if !own.is_over || (own.symptom.is_of_link() && seen.has_slow_link()) {
             self.quiet_since = now;
         }
         own.is_over |= self.score == 0 && self.wavers_until <= Some(now);

@@ -294,7 +294,7 @@ impl Monitor {
         distances.sort_unstable();
         // Two brokers have no other link to compare theirs with, until a third returns.
         let is_unjudged = peers.len() > 1 && distances.len() < 2;
-        let may_be_fault = is_unjudged || degraded.iter().any(|one| one.symptom.cause() == "link");
+        let may_be_fault = is_unjudged || degraded.iter().any(|one| one.symptom.is_of_link());
         // One peer alone may have restarted behind slow links, and taken them for distances.
         let of_peers = self.links.values().map(|link| link.report(now).map_or(0, |report| report.nearest));
         let among_peers = if distances.len() > 1 { of_peers.min().unwrap_or(0) } else { 0 };

@@ -44,6 +44,11 @@ impl Symptom {
         }
     }
 
+    /// Whether a link to a peer is at fault.
+    pub(super) const fn is_of_link(self) -> bool {
+        matches!(self, Self::SlowLink(..) | Self::SlowLinks(_) | Self::CutLink(_))
+    }
+
     /// Whether, without a drain, clients notice little, wait longer, or are not served. A failed replica resigns anyway.
     pub(super) const fn severity(self) -> u8 {
         match self {

@@ -66,7 +66,7 @@ impl World {
             }
             Happening::DiscoveryEvent(process, event) => {
                 if let Some(at) = self.machine_of(process) {
-                    self.discovery_server(at, *event);
+                    self.on_discovery_event(at, *event);
                 }
             }
             Happening::Net(net) => self.net(net),

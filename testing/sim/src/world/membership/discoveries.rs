@@ -60,7 +60,7 @@ impl World {
         self.after(1, Happening::DiscoveryEvent(process.number(), Box::new(DiscoveryEvent::Greet)));
     }
 
-    pub(in crate::world) fn discovery_server(&mut self, at: usize, event: DiscoveryEvent) {
+    pub(in crate::world) fn on_discovery_event(&mut self, at: usize, event: DiscoveryEvent) {
         match event {
             DiscoveryEvent::Arrives(from, discovery) => self.answer_discovery(at, from, &discovery),
             DiscoveryEvent::Ends(number, answers) => self.end_discovery(at, number, answers),
