@@ -33,8 +33,8 @@ use millrace_metadata::Topic;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, ReturnStage};
 use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
-use millrace_types::TopicId;
 use millrace_types::acl::{Acl, ResourceType};
+use millrace_types::{Doubling, TopicId};
 
 use crate::change::security::{fence_acl, fence_of, has_acl};
 use crate::change::{fresh_image, propose};
@@ -45,9 +45,9 @@ use crate::readiness::within;
 use crate::source::{self, Config};
 use crate::timing::Timing;
 
-/// The first pause while a change of ACLs spreads. It doubles up to [`PAUSES`] times, to 2.5 s in all.
-const PAUSE: Duration = Duration::from_millis(20);
-const PAUSES: u32 = 7;
+/// The pauses while a change of ACLs spreads. Those before the [`SPREAD_CHECKS`] take 2.5 s in all.
+const PAUSES: Doubling = Doubling { first: Duration::from_millis(20), longest: Duration::from_millis(1_280) };
+const SPREAD_CHECKS: u32 = 7;
 
 /// This broker's right to change some fences.
 pub(crate) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
@@ -281,8 +281,8 @@ pub(crate) async fn lift_fence(
 /// Waits until every broker that answers has all of `acls`, or none of them.
 async fn spread(source: &dyn Brokers, here: &dyn LocalCluster, acls: &[Acl], exist: bool) -> Result<()> {
     let brokers = source::cluster_without_topics(source).await?.brokers;
-    for pauses in 0..PAUSES {
-        here.sleep(PAUSE * (1 << pauses)).await;
+    for check in 0..SPREAD_CHECKS {
+        here.sleep(PAUSES.nth(check)).await;
         let shown = together(brokers.iter().map(|broker| shows(source, Target::Broker(*broker), acls, exist))).await;
         if !shown.contains(&Ok(false)) {
             return Ok(());

@@ -19,7 +19,7 @@ use millrace_metadata::{Broker, Command, CommandResult, CreateTopics, Image, Ite
 use millrace_node::login::derive_credential;
 use millrace_protocol::scram;
 use millrace_types::shell::fill;
-use millrace_types::{DirectoryId, ErrorCode, ScramMechanism, Secret, TopicPartition};
+use millrace_types::{DirectoryId, Doubling, ErrorCode, ScramMechanism, Secret, TopicPartition};
 
 use super::reminder::WarningTimer;
 use crate::config::Config;
@@ -31,8 +31,8 @@ use crate::state::ServerState;
 /// How often the leaders of the topics are checked, and the first delay after a failed attempt.
 const INTERVAL: Duration = Duration::from_millis(2);
 
-/// The longest delay between two attempts.
-const MAX_DELAY: Duration = Duration::from_secs(1);
+/// The delays between the attempts.
+const DELAYS: Doubling = Doubling { first: INTERVAL, longest: Duration::from_secs(1) };
 
 /// The longest delay of the start. It has a limit, since the missing brokers may be started only when this one is ready.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -160,13 +160,13 @@ fn lacks_leader(shared: &ServerState, name: &str) -> bool {
 impl Pending {
     async fn complete(&mut self, shared: &ServerState) {
         let mut reminder = WarningTimer::new(shared.clock.instant());
-        let mut delay = INTERVAL;
+        let mut delay = DELAYS.first;
         while let Some(reason) = self.attempt(shared).await {
             if reminder.is_due(shared.clock.instant()) {
                 tracing::warn!(reason, "waiting to create the initial topics and users");
             }
             tokio::time::sleep(delay).await;
-            delay = MAX_DELAY.min(delay * 2);
+            delay = DELAYS.after(delay);
         }
     }
 

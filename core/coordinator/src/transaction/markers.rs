@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{Instant, LogPlace, Marker};
+use millrace_types::{Doubling, Instant, LogPlace, Marker};
 
 use super::request::NamedPartition;
 
@@ -15,9 +15,8 @@ use super::request::NamedPartition;
 /// do not fill the queues of other cores.
 const MAX_IN_FLIGHT: usize = 1_024;
 
-/// The pause before the first retry of a marker. It doubles with each failure, up to the maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const MAX_PAUSE: Duration = Duration::from_millis(250);
+/// The pauses before the retries of a marker.
+const PAUSES: Doubling = Doubling { first: Duration::from_millis(5), longest: Duration::from_millis(250) };
 
 /// A marker that the host must send to the leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +44,7 @@ pub(super) struct Delivery {
 impl Delivery {
     /// Whether the marker has failed so often that its next pause is the first of maximal length.
     pub(super) fn has_become_slow(&self) -> bool {
-        self.pause < MAX_PAUSE && 2 * self.pause >= MAX_PAUSE
+        self.pause < PAUSES.longest && PAUSES.after(self.pause) == PAUSES.longest
     }
 }
 
@@ -65,7 +64,7 @@ impl Markers {
     }
 
     pub(super) fn push(&mut self, id: Arc<str>, partition: NamedPartition, marker: Marker) {
-        self.ready.push_back(Delivery { id, partition, marker, pause: FIRST_PAUSE });
+        self.ready.push_back(Delivery { id, partition, marker, pause: PAUSES.first });
     }
 
     /// Returns the next marker to send, unless too many are in flight.
@@ -93,9 +92,9 @@ impl Markers {
     /// Schedules another attempt after the attempt `token` has failed.
     pub(super) fn retry(&mut self, now: Instant, token: u64, delivery: Delivery) {
         // Many markers may wait long for room in their partitions. They get 2,000 attempts a second together.
-        let crowd = if delivery.pause == MAX_PAUSE { self.paused.len() as u64 } else { 0 };
+        let crowd = if delivery.pause == PAUSES.longest { self.paused.len() as u64 } else { 0 };
         let at = now.after(delivery.pause.max(Duration::from_micros(500 * crowd)));
-        self.paused.insert((at, token), Delivery { pause: MAX_PAUSE.min(2 * delivery.pause), ..delivery });
+        self.paused.insert((at, token), Delivery { pause: PAUSES.after(delivery.pause), ..delivery });
     }
 
     pub(super) fn next_retry(&self) -> Instant {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_replica::{Acks, Core, PartitionAnswer, PartitionOp, PartitionView, ReplyTo};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
+use millrace_types::{Doubling, ErrorCode, Instant, LeaderEpoch, Now};
 
 use super::early::EarlyRequests;
 use super::event::{CoordinatorEffect, CoordinatorEvent, Effects};
@@ -19,8 +19,7 @@ use crate::call::{Answer, Call};
 ///
 /// The checks matter only just after startup, when a leader is elected within milliseconds. Later leader changes arrive
 /// as [`CoordinatorEvent::View`].
-const LEADER_POLL: Duration = Duration::from_millis(10);
-const LEADER_POLL_MAX: Duration = Duration::from_secs(1);
+const LEADER_POLL: Doubling = Doubling { first: Duration::from_millis(10), longest: Duration::from_secs(1) };
 
 /// The shortest interval between two loads that follow failed appends. A loaded state can have records to append at
 /// once, such as the abort of an overdue transaction. On a full disk, the coordinator would otherwise load and fail in a
@@ -155,8 +154,8 @@ impl<S: Shard> Coordinator<S> {
     fn begin_load(&mut self, now: Now) {
         let Some(epoch) = self.view.leader_epoch() else {
             let pause = match self.phase {
-                Phase::Waiting { pause, .. } => LEADER_POLL_MAX.min(2 * pause),
-                _ => LEADER_POLL,
+                Phase::Waiting { pause, .. } => LEADER_POLL.after(pause),
+                _ => LEADER_POLL.first,
             };
             self.phase = Phase::Waiting { check_again: now.instant.after(pause), pause };
             return;

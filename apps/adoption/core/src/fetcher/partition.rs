@@ -12,7 +12,7 @@ use millrace_mutation::mutation;
 use millrace_protocol::legacy::upgrade;
 use millrace_replica::{PartitionView, SourceBatches};
 use millrace_storage::{ReadError, WarmJob};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
+use millrace_types::{Doubling, ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::batches;
 use super::deletions::Deletions;
@@ -21,8 +21,8 @@ use super::routes::{NoRoute, Route};
 use super::session::{Ask, NextRequest};
 use crate::compare::first_difference;
 
-/// The pause after a first error. It doubles three times.
-const BACKOFF: Duration = Duration::from_millis(250);
+/// The pauses after errors.
+const BACKOFF: Doubling = Doubling { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
 /// A broker of the source may have old metadata, so its word counts as a stop only after this time.
 const STALE_METADATA_GRACE: Duration = Duration::from_secs(2);
 /// The time in which copied batches must be committed.
@@ -189,7 +189,7 @@ impl Partition {
             Ok((batch, None)) => batch,
             Ok((_, job)) => {
                 // The log would drop the loaded index again during a longer pause.
-                self.not_before = now.after(BACKOFF);
+                self.not_before = now.after(BACKOFF.first);
                 return job;
             }
             Err(error) => {
@@ -327,7 +327,7 @@ impl Partition {
 
     /// Whether a deletion needs a new attempt, since the responses of a fetch session leave out an idle partition.
     pub(super) fn has_overdue_deletion(&self, now: Instant) -> bool {
-        let is_overdue = |at: Instant| self.lack_of_space.is_some() || now.since(at) > BACKOFF;
+        let is_overdue = |at: Instant| self.lack_of_space.is_some() || now.since(at) > BACKOFF.first;
         self.is_confirmed && self.deletions.next_at().is_some_and(is_overdue)
     }
 
@@ -503,10 +503,10 @@ impl Partition {
 
     /// Ends the attempt.
     pub(super) fn pause(&mut self, now: Instant) {
-        self.not_before = now.after(BACKOFF * (1 << self.failures));
+        self.not_before = now.after(BACKOFF.nth(self.failures));
         self.ask = None;
         self.unchecked = None;
         self.is_confirmed = false;
-        self.failures = (self.failures + 1).min(3);
+        self.failures = self.failures.saturating_add(1);
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Random};
+use millrace_types::{Doubling, Instant, Random};
 
 use crate::sessions::settings::PeerSettings;
 
@@ -24,8 +24,8 @@ impl Jitter {
 
     /// The pause before the next dial, after `failures` consecutive failures.
     pub(crate) fn pause(&mut self, settings: &PeerSettings, failures: u32) -> Duration {
-        let doubled = settings.backoff_min.saturating_mul(1_u32.checked_shl(failures.min(16)).unwrap_or(u32::MAX));
-        self.spread(doubled.min(settings.backoff_max))
+        let pauses = Doubling { first: settings.backoff_min, longest: settings.backoff_max };
+        self.spread(pauses.nth(failures.min(16)))
     }
 
     /// The pause before dialing again after a refused hello.

@@ -19,7 +19,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Offset};
+use millrace_types::{Doubling, Instant, Offset};
 
 use super::Leader;
 use super::watermark::copies_needed;
@@ -37,7 +37,7 @@ const MAX_SHARE: Duration = Duration::from_millis(400);
 /// The sum of the delays beyond the allowance at which a follower is a straggler.
 const MAX_EXCESS: Duration = Duration::from_secs(1);
 /// How long a straggler must keep pace before it returns. Each relapse doubles that, at most [`MAX_RELAPSES`] times.
-const PROBATION: Duration = Duration::from_secs(5);
+const PROBATION: Doubling = Doubling { first: Duration::from_secs(5), longest: Duration::MAX };
 const MAX_RELAPSES: u8 = 6;
 /// A follower that trails again after this long has no relapse.
 const MEMORY: Duration = Duration::from_secs(600);
@@ -71,7 +71,7 @@ impl Trailing {
                 self.is_straggler = true;
             }
             if self.is_straggler && waited > allowance {
-                self.returns_at = now.after(PROBATION * (1 << self.relapses));
+                self.returns_at = now.after(PROBATION.nth(u32::from(self.relapses)));
             }
             if matched >= Some(offset) {
                 self.is_overdue &= waited > allowance;
