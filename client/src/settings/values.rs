@@ -2,8 +2,24 @@
 
 use std::time::Duration;
 
+use millrace_types::quantity::{Quantity, Units, size_of_unit};
+
 use crate::config::{AcknowledgementMode, Acks, Assignor, GroupProtocol, Isolation, OffsetReset, Partitioner};
 use crate::record::Codec;
+
+/// The units of times, in milliseconds.
+const MILLIS: &Units = &[(&["", "ms"], 1), (&["s"], 1_000), (&["m", "min"], 60_000), (&["h"], 3_600_000)];
+
+/// The units of sizes, in bytes.
+const BYTES: &Units = &[
+    (&["", "B"], 1),
+    (&["kB"], 1_000),
+    (&["MB"], 1_000_000),
+    (&["GB"], 1_000_000_000),
+    (&["K", "KiB"], 1 << 10),
+    (&["M", "MiB"], 1 << 20),
+    (&["G", "GiB"], 1 << 30),
+];
 
 /// The type of a setting.
 pub(super) trait Value: Sized {
@@ -14,12 +30,6 @@ pub(super) trait Value: Sized {
 pub(super) fn choice<T: Clone>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {
     let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, value)| value.clone());
     chosen.ok_or_else(|| format!("one of {}", choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")))
-}
-
-/// Splits `text` into its number and the factor of its unit.
-fn with_unit<'a>(text: &'a str, units: &[(&str, u64)]) -> Option<(&'a str, u64)> {
-    let number = text.trim_end_matches(char::is_alphabetic);
-    Some((number.trim_end(), choice(&text[number.len()..], units).ok()?))
 }
 
 macro_rules! choices {
@@ -78,8 +88,8 @@ impl Value for Option<String> {
 
 impl Value for Duration {
     fn parse(text: &str) -> Result<Self, String> {
-        let units = [("", 1), ("ms", 1), ("s", 1_000), ("m", 60_000), ("min", 60_000), ("h", 3_600_000)];
-        let time = with_unit(text, &units).and_then(|(number, millis)| {
+        let Quantity { number, unit } = Quantity::split(text);
+        let time = size_of_unit(unit, MILLIS).and_then(|millis| {
             let micros = (number.parse::<f64>().ok()? * 1e3 * millis as f64).round();
             // Java's files write "no limit" as the largest `long`.
             (0.0..1e22).contains(&micros).then(|| Self::from_micros(micros.min(1e18) as u64))
@@ -90,11 +100,9 @@ impl Value for Duration {
 
 impl Value for usize {
     fn parse(text: &str) -> Result<Self, String> {
-        let binary =
-            [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("K", 1 << 10), ("M", 1 << 20), ("G", 1 << 30)];
-        let decimal = [("", 1), ("B", 1), ("kB", 1_000), ("MB", 1_000_000), ("GB", 1_000_000_000)];
-        let size = with_unit(text, &[&binary[..], &decimal].concat())
-            .and_then(|(number, factor)| number.parse::<u64>().ok()?.checked_mul(factor)?.try_into().ok());
+        let Quantity { number, unit } = Quantity::split(text);
+        let size = size_of_unit(unit, BYTES)
+            .and_then(|factor| number.parse::<u64>().ok()?.checked_mul(factor)?.try_into().ok());
         size.ok_or_else(|| "a whole number, which may have a unit such as KiB or MB".to_owned())
     }
 }

@@ -15,6 +15,8 @@ mod id;
 mod login;
 mod mutation;
 mod named;
+#[doc(hidden)]
+pub mod quantity;
 pub mod quota;
 mod random;
 pub mod schema;

@@ -1,7 +1,36 @@
 //! Parses human-friendly values such as `7d`, `512 MiB`, `1_000`, `ZSTD` and `yes`. Configuration files and the command
 //! line accept these forms; Kafka protocol requests accept only Kafka's own syntax.
 
+use millrace_types::quantity::{Quantity, Units, size_of_unit};
+
 use super::key::{ConfigError, Key, Kind, Unit, Valid, list};
+
+/// The units of sizes, in bytes.
+const BYTES: &Units = &[
+    (&["b", "byte", "bytes"], 1),
+    (&["k", "kb"], 1_000_u64.pow(1)),
+    (&["m", "mb"], 1_000_u64.pow(2)),
+    (&["g", "gb"], 1_000_u64.pow(3)),
+    (&["t", "tb"], 1_000_u64.pow(4)),
+    (&["p", "pb"], 1_000_u64.pow(5)),
+    (&["e", "eb"], 1_000_u64.pow(6)),
+    (&["ki", "kib"], 1 << 10),
+    (&["mi", "mib"], 1 << 20),
+    (&["gi", "gib"], 1 << 30),
+    (&["ti", "tib"], 1 << 40),
+    (&["pi", "pib"], 1 << 50),
+    (&["ei", "eib"], 1 << 60),
+];
+
+/// The units of times, in milliseconds.
+const MILLIS: &Units = &[
+    (&["ms", "msec", "msecs", "milli", "millis", "millisecond", "milliseconds"], 1),
+    (&["s", "sec", "secs", "second", "seconds"], 1_000),
+    (&["m", "min", "mins", "minute", "minutes"], 60_000),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600_000),
+    (&["d", "day", "days"], 86_400_000),
+    (&["w", "wk", "week", "weeks"], 604_800_000),
+];
 
 impl Key {
     /// Converts a human-friendly value to Kafka's syntax, for example `1s` to `1000` for a key in milliseconds, `yes`
@@ -64,29 +93,34 @@ fn number(text: &str, unit: Unit) -> Result<String, String> {
     if text.contains(',') {
         return Err("a comma is ambiguous: write 1000, 1_000 or 1.5".to_owned());
     }
+    if text.chars().all(is_of_number) {
+        return Ok(text.to_owned());
+    }
     let mut rest = text;
     let mut sum = Exact::default();
     while !rest.is_empty() {
-        let end = rest.find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '_')).unwrap_or(rest.len());
-        let (digits, tail) = rest.split_at(end);
-        let tail = tail.trim_start();
-        let end = tail.find(|c: char| !c.is_alphabetic()).unwrap_or(tail.len());
-        let (word, tail) = tail.split_at(end);
-        if digits == text {
-            return Ok(text.to_owned());
-        }
-        if digits.is_empty() || !is_grouped(digits) || digits.matches('.').count() > 1 || word.is_empty() {
+        let (term, further_terms) = Quantity::split_first(rest);
+        if !is_decimal(term.number) || term.unit.is_empty() {
             return Err(expected(unit).to_owned());
         }
-        let Some(factor) = factor(word, unit)? else { return Err(expected(unit).to_owned()) };
-        sum = sum.plus(digits, factor).ok_or_else(|| "the number is too large".to_owned())?;
-        rest = tail.trim_start();
+        let Some(factor) = factor(term.unit, unit)? else { return Err(expected(unit).to_owned()) };
+        sum = sum.plus(term.number, u128::from(factor)).ok_or_else(|| "the number is too large".to_owned())?;
+        rest = further_terms;
         if unit == Unit::Bytes && !rest.is_empty() {
             return Err(expected(unit).to_owned());
         }
     }
     let one = own_factor(unit);
     sum.whole(one).ok_or_else(|| format!("it is not a whole number of {}", plural(unit)))
+}
+
+fn is_of_number(c: char) -> bool {
+    c.is_ascii_digit() || c == '.' || c == '_'
+}
+
+/// Whether `digits` has the form of `1_000` or `1.5`.
+fn is_decimal(digits: &str) -> bool {
+    !digits.is_empty() && digits.chars().all(is_of_number) && is_grouped(digits) && digits.matches('.').count() <= 1
 }
 
 /// Whether all underscores are between digits.
@@ -129,43 +163,20 @@ const fn own_factor(unit: Unit) -> u128 {
 
 /// The size of the unit suffix `word` in bytes or milliseconds. `None` if the suffix is unknown or does not fit the
 /// key's `unit`, such as `MiB` for a duration.
-fn factor(word: &str, unit: Unit) -> Result<Option<u128>, String> {
+fn factor(word: &str, unit: Unit) -> Result<Option<u64>, String> {
     let lower = word.to_lowercase();
     match unit {
         Unit::None | Unit::Records => Ok(None),
-        Unit::Bytes => Ok(bytes(&lower)),
+        Unit::Bytes => Ok(size_of_unit(&lower, BYTES)),
         Unit::Millis | Unit::Seconds | Unit::Minutes | Unit::Hours => {
             // Reject `M` instead of reading it as minutes: a user who means a retention of three months by `3M` would
             // lose nearly all records.
             if word == "M" || lower.starts_with("mo") || lower.starts_with('y') {
                 return Err("months and years have no fixed length: write days, as 90d; minutes are min".to_owned());
             }
-            Ok(millis(&lower))
+            Ok(size_of_unit(&lower, MILLIS))
         }
     }
-}
-
-fn bytes(word: &str) -> Option<u128> {
-    let power = |text: &str| if text.len() == 1 { u32::try_from("kmgtpe".find(text)? + 1).ok() } else { None };
-    if matches!(word, "b" | "byte" | "bytes") {
-        return Some(1);
-    }
-    if let Some(prefix) = word.strip_suffix("ib").or_else(|| word.strip_suffix('i')) {
-        return power(prefix).map(|power| 1024u128.pow(power));
-    }
-    power(word.strip_suffix('b').unwrap_or(word)).map(|power| 1000u128.pow(power))
-}
-
-fn millis(word: &str) -> Option<u128> {
-    Some(match word {
-        "ms" | "msec" | "msecs" | "milli" | "millis" | "millisecond" | "milliseconds" => 1,
-        "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
-        "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
-        "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
-        "d" | "day" | "days" => 86_400_000,
-        "w" | "wk" | "week" | "weeks" => 604_800_000,
-        _ => return None,
-    })
 }
 
 /// An exact decimal fraction: `value` / 10^`places`.
