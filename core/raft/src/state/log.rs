@@ -6,7 +6,7 @@
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset, Tiered};
 
-use super::epoch_cache::EpochCache;
+use super::epoch_history::EpochHistory;
 use super::restored::Restored;
 use super::volatile::Volatile;
 use crate::effect::Effect;
@@ -41,7 +41,7 @@ pub(crate) struct Log {
     /// Everything below this offset is flushed.
     flushed: Offset,
     high_watermark: Offset,
-    epochs: EpochCache,
+    epochs: EpochHistory,
     pending: Option<Pending>,
     volatile: Volatile,
     /// The offset from which the latest truncation or reset drops records that the leader does not have.
@@ -62,7 +62,7 @@ impl Log {
             flushed: found.flushed.min(end),
             // `clamp` would panic at every start if the log start were above the end. The first step reports that.
             high_watermark: found.high_watermark.min(end).max(start),
-            epochs: EpochCache::restored(&found.epochs),
+            epochs: EpochHistory::restored(&found.epochs),
             pending: None,
             diverged_at: None,
             tiers: Tiers::default(),
@@ -98,7 +98,7 @@ impl Log {
         self.high_watermark
     }
 
-    pub(crate) const fn epochs(&self) -> &EpochCache {
+    pub(crate) const fn epochs(&self) -> &EpochHistory {
         &self.epochs
     }
 

@@ -3,7 +3,7 @@
 mod candidacy;
 mod copying;
 mod election;
-mod epoch_cache;
+mod epoch_history;
 mod facts;
 mod log;
 mod members;

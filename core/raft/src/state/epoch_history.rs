@@ -1,5 +1,8 @@
 //! The epochs of a log and their start offsets, including epochs that have no records (rule R2).
 //!
+//! Unlike the epoch cache of the storage, which answers clients, it knows each epoch's nonce and whether its marker is
+//! durable.
+//!
 //! Invariant: epochs grow strictly and starts never fall: `e1 < e2 => start(e1) <= start(e2)`.
 
 use millrace_mutation::mutation;
@@ -25,17 +28,17 @@ impl Entry {
 
 /// The epochs of a log, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct EpochCache {
+pub(crate) struct EpochHistory {
     entries: Vec<Entry>,
 }
 
-impl EpochCache {
-    /// Creates the cache from the epochs restored at startup, all of which are durable.
+impl EpochHistory {
+    /// Creates the history from the epochs restored at startup, all of which are durable.
     pub(crate) fn restored(epochs: &[EpochStart]) -> Self {
         Self { entries: epochs.iter().map(|&epoch_marker| Entry { epoch_marker, durable: true }).collect() }
     }
 
-    /// Returns the latest epoch, or 0 if the cache is empty.
+    /// Returns the latest epoch, or 0 if the history is empty.
     pub(crate) fn latest(&self) -> LeaderEpoch {
         self.entries.last().map_or(0, |entry| entry.epoch_marker.epoch)
     }
@@ -44,7 +47,7 @@ impl EpochCache {
         self.entries.iter().map(|entry| entry.epoch_marker)
     }
 
-    /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the cache already has
+    /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the history already has
     /// this epoch or a later one.
     pub(crate) fn push(&mut self, epoch_marker: EpochStart) -> bool {
         if epoch_marker.epoch <= self.latest() {
@@ -133,9 +136,9 @@ impl EpochCache {
 mod tests {
     use super::*;
 
-    fn cache() -> EpochCache {
+    fn cache() -> EpochHistory {
         let epochs = [(1, 0), (2, 10), (4, 10), (5, 20)];
-        EpochCache::restored(&epochs.map(|(epoch, start)| EpochStart { epoch, start, nonce: 0 }))
+        EpochHistory::restored(&epochs.map(|(epoch, start)| EpochStart { epoch, start, nonce: 0 }))
     }
 
     #[test]
