@@ -3,7 +3,11 @@
 #![forbid(unsafe_code)]
 
 mod harness;
+mod network;
 mod rng;
+mod scheduler;
 
 pub use harness::{assert_passed, in_own_process, skip, skip_unless_required, test_name};
+pub use network::Network;
 pub use rng::SeededRng;
+pub use scheduler::Scheduler;

@@ -55,7 +55,7 @@ impl World {
     pub(super) fn new(seed: u64, mut rng: SeededRng, options: Options, mut trace: Trace) -> Self {
         trace.line(0, format_args!("seed {seed} {options}"));
         let plan = FaultPlan { write_back_percent: options.write_back_percent, ..FaultPlan::default() };
-        let queue = Queue::new(rng.split());
+        let queue = Queue::with_random_ties(rng.split());
         let port_rng = rng.split();
         let fault_rng = rng.split();
         let net_rng = rng.split();
