@@ -3,7 +3,7 @@
 mod fleet;
 mod racks;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, ConnectionId, Core, Leadership, PartitionView, ReplyTo};
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, LogView, RecoveryInput, SimDisk};
-use millrace_support::SeededRng;
+use millrace_support::{Network, SeededRng};
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -89,8 +89,13 @@ struct Side {
 /// The brokers, and the messages in flight between them.
 struct Net {
     sides: BTreeMap<i32, Side>,
-    links: BTreeMap<(i32, i32), VecDeque<Bytes>>,
+    /// The links of two brokers are open while they have a session.
+    network: Network<i32, Bytes>,
     log: LogView,
+}
+
+fn all_links() -> impl Iterator<Item = (i32, i32)> {
+    (1..=BROKERS).flat_map(|from| (1..=BROKERS).map(move |to| (from, to)))
 }
 
 impl Net {
@@ -101,7 +106,11 @@ impl Net {
             let (transfers, hints, elected) = Default::default();
             (broker, Side { core, directory, transfers, hints, elected, timer: Instant::NEVER })
         };
-        Self { sides: (1..=BROKERS).map(side).collect(), links: BTreeMap::new(), log: log_view() }
+        let mut network = Network::default();
+        for link in all_links() {
+            network.block(link);
+        }
+        Self { sides: (1..=BROKERS).map(side).collect(), network, log: log_view() }
     }
 
     fn joined() -> Self {
@@ -121,11 +130,7 @@ impl Net {
         side.core.step(at_ms(ms), event, &mut out);
         for effect in out {
             match effect {
-                LeadersEffect::Send { to, message } => {
-                    if let Some(link) = self.links.get_mut(&(at, to.0)) {
-                        link.push_back(message.body);
-                    }
-                }
+                LeadersEffect::Send { to, message } => self.network.send((at, to.0), message.body),
                 LeadersEffect::Hint { partition, leader, epoch } => side.hints.push((partition, leader, epoch)),
                 LeadersEffect::Transfer { partition, to } => side.transfers.push((partition, to)),
                 LeadersEffect::Elected { to, error } => side.elected.push((to.token, error)),
@@ -139,9 +144,7 @@ impl Net {
     }
 
     fn join(&mut self, a: i32, b: i32) {
-        for (by, of) in [(a, b), (b, a)] {
-            self.links.insert((by, of), VecDeque::new());
-        }
+        self.network.set_connected(a, b, true);
         for (by, of) in [(a, b), (b, a)] {
             self.step(by, LeadersEvent::Reachable(peer(of)));
         }
@@ -150,23 +153,26 @@ impl Net {
     /// Ends the session of two brokers, and drops its messages in flight.
     fn part(&mut self, a: i32, b: i32) {
         for (by, of) in [(a, b), (b, a)] {
-            if self.links.remove(&(by, of)).is_some() {
+            if !self.network.is_blocked((by, of)) {
+                self.network.block((by, of));
                 self.step(by, LeadersEvent::Unreachable(BrokerId(of)));
             }
         }
     }
 
     fn deliver(&mut self, from: i32, to: i32) -> bool {
-        let Some(body) = self.links.get_mut(&(from, to)).and_then(VecDeque::pop_front) else { return false };
+        let Some(body) = self.network.receive((from, to)) else { return false };
         self.step(to, LeadersEvent::Subsystem { from: peer(from), body });
         true
     }
 
     fn settle(&mut self) {
-        let mut ways: Vec<(i32, i32)> = self.links.keys().copied().collect();
-        while !ways.is_empty() {
-            ways = self.links.keys().copied().collect();
-            ways.retain(|(from, to)| self.deliver(*from, *to));
+        let mut has_delivered = true;
+        while has_delivered {
+            has_delivered = false;
+            for (from, to) in all_links() {
+                has_delivered |= self.deliver(from, to);
+            }
         }
     }
 
@@ -334,7 +340,7 @@ fn many_entries_go_a_few_messages_at_a_time() {
         net.view(1, number, 1, Some(1), &[1]);
     }
     net.join(1, 2);
-    let on_the_way = &net.links[&(1, 2)];
+    let on_the_way: Vec<&Bytes> = net.network.in_flight((1, 2)).collect();
     assert_eq!(on_the_way.len(), 4, "the window");
     assert!(on_the_way.iter().all(|body| body.len() < 64 << 10));
     net.settle();
@@ -425,7 +431,7 @@ fn tables_agree_when_sessions_hold() {
         }
         for a in 1..=BROKERS {
             for b in a + 1..=BROKERS {
-                if !net.links.contains_key(&(a, b)) {
+                if !net.network.is_connected(a, b) {
                     net.join(a, b);
                 }
             }

@@ -91,7 +91,7 @@ impl World {
             let heal = self.rng.between(1_000, 600_000);
             let links = if both { vec![(host, other), (other, host)] } else { vec![(host, other)] };
             for link in links {
-                self.blocked.entry(link).or_insert(self.now);
+                self.network.block_at(link, self.now);
                 self.heal_later(link, heal);
             }
             self.trace(|| format!("block {} -> {}, both ways: {both}", host + 1, other + 1));
@@ -140,7 +140,7 @@ impl World {
     /// Ends all faults and starts every broker.
     pub(crate) fn end_faults(&mut self) {
         self.trace(|| "faults end".to_owned());
-        self.blocked.clear();
+        self.network.heal();
         for host in 0..self.hosts.len() {
             self.start(host);
         }

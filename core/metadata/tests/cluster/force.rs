@@ -150,7 +150,7 @@ fn keeps_the_topic(micros: u64) -> Result<(), String> {
     require(world.history.state(world.history.last()).unwrap().topic("t").is_some(), "the topic is not chosen")?;
     world.lose_for_good(&[0, 1]);
     world.pass(11_000_000);
-    world.blocked.clear();
+    world.network.heal();
     world.order(3, &[2, 3]);
     world.pass(1_000_000);
     world.verdict()?;

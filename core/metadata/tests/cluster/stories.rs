@@ -26,7 +26,7 @@ impl World {
 
     pub(crate) fn lose(&mut self, links: &[(usize, usize)]) {
         for (from, to) in links {
-            self.blocked.insert((from - 1, to - 1), self.now);
+            self.network.block_at((from - 1, to - 1), self.now);
         }
     }
 
@@ -58,7 +58,7 @@ pub(crate) fn owner_restarts() -> Result<(), String> {
     world.hosts[3].writing = None;
     world.crash(3);
     world.pass(20_000);
-    world.blocked.clear();
+    world.network.heal();
     world.lose(&[(3, 1), (3, 2), (3, 4), (1, 3), (2, 3), (4, 3)]);
     world.start(3);
     world.pass(2_000_000);
@@ -79,7 +79,7 @@ pub(crate) fn owner_is_wiped() -> Result<(), String> {
     world.lose(&[(3, 1)]);
     world.pass(20_000);
     world.wipe(2);
-    world.blocked.clear();
+    world.network.heal();
     world.start(2);
     world.pass(2_000_000);
     world.end()
@@ -150,7 +150,7 @@ fn an_outage_does_not_lengthen_the_backoff() {
             world.create(host, &format!("cut{host}"));
         }
         world.pass(12_000_000);
-        world.blocked.clear();
+        world.network.heal();
         world.keeps_trace = true;
         // The entry is sent again within `backoff_max`.
         world.pass(500_000);

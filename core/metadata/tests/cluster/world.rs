@@ -1,10 +1,10 @@
 //! The simulated cluster: hosts, the network between them, and virtual time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use millrace_metadata::Proposer;
 use millrace_metadata::log::{Effect, Event, Message};
-use millrace_support::SeededRng;
+use millrace_support::{Network, Scheduler, SeededRng};
 use millrace_types::BrokerId;
 
 use crate::history::History;
@@ -41,11 +41,9 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) rng: SeededRng,
     pub(crate) now: u64,
-    queue: BTreeMap<(u64, u64), What>,
-    sequence: u64,
+    queue: Scheduler<What>,
     pub(crate) hosts: Vec<Host>,
-    /// Links that lose all messages, with the time at which each was blocked.
-    pub(crate) blocked: BTreeMap<(usize, usize), u64>,
+    pub(crate) network: Network<usize>,
     pub(crate) history: History,
     pub(crate) violation: Option<Violated>,
     pub(crate) trace: Vec<String>,
@@ -62,9 +60,8 @@ impl World {
             hosts: (1..=plan.brokers as i32).map(Host::new).collect(),
             plan,
             now: 0,
-            queue: BTreeMap::new(),
-            sequence: 0,
-            blocked: BTreeMap::new(),
+            queue: Scheduler::default(),
+            network: Network::default(),
             history: History::new(),
             violation: None,
             trace: Vec::new(),
@@ -97,8 +94,7 @@ impl World {
     }
 
     fn at(&mut self, after: u64, what: What) {
-        self.sequence += 1;
-        self.queue.insert((self.now.saturating_add(after), self.sequence), what);
+        self.queue.push(self.now.saturating_add(after), what);
     }
 
     pub(crate) fn start_later(&mut self, host: usize, after: u64) {
@@ -127,12 +123,9 @@ impl World {
     }
 
     pub(crate) fn run_until(&mut self, end: u64) {
-        while self.violation.is_none() {
-            let Some(entry) = self.queue.first_entry() else { break };
-            if entry.key().0 > end {
-                break;
-            }
-            let ((at, _), what) = entry.remove_entry();
+        while self.violation.is_none()
+            && let Some((at, what)) = self.queue.pop_until(end)
+        {
             self.now = at;
             self.happen(what);
         }
@@ -188,9 +181,7 @@ impl World {
                 }
             }
             What::Start { host } => self.start(host),
-            What::Heal { from, to } => {
-                self.blocked.remove(&(from, to));
-            }
+            What::Heal { from, to } => self.network.unblock((from, to)),
         }
     }
 
@@ -219,9 +210,10 @@ impl World {
                 let peer = self.hosts[other].log.as_ref().map(|_| self.hosts[other].process());
                 let id = self.hosts[other].id;
                 let known = self.hosts[host].sessions.get(&id).copied();
-                let silent =
-                    |link| self.blocked.get(&link).is_some_and(|since| self.now - since >= self.plan.session_timeout);
-                let is_blocked = self.blocked.contains_key(&(host, other)) || self.blocked.contains_key(&(other, host));
+                let silent = |link| {
+                    self.network.blocked_since(link).is_some_and(|since| self.now - since >= self.plan.session_timeout)
+                };
+                let is_blocked = !self.network.is_connected(host, other);
                 let lost = known.is_some() && (peer != known || silent((host, other)) || silent((other, host)));
                 if lost && self.rng.per_mille(500) {
                     self.down(host, id);
@@ -293,7 +285,7 @@ impl World {
     fn send(&mut self, from: usize, to: usize, message: &Message) {
         self.note(message);
         let faults = self.has_faults();
-        if self.blocked.contains_key(&(from, to)) || faults && self.rng.per_mille(self.plan.loss) {
+        if self.network.is_blocked((from, to)) || faults && self.rng.per_mille(self.plan.loss) {
             return;
         }
         let copies = if faults && self.rng.per_mille(self.plan.duplicates) { 2 } else { 1 };

@@ -1,9 +1,9 @@
 //! Tests three replicas with slow disks or links, while the leader appends a record in each step of 10 ms.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_support::Scheduler;
 use millrace_types::{BrokerId, Offset};
 
 use super::compaction::{NOW, instance};
@@ -25,8 +25,7 @@ struct Trio {
     /// The replica whose messages with records are lost.
     black_hole: Option<usize>,
     now: u64,
-    events: BTreeMap<(u64, usize), (usize, Event)>,
-    count: usize,
+    events: Scheduler<(usize, Event)>,
 }
 
 fn id(at: usize) -> i32 {
@@ -77,8 +76,7 @@ impl Trio {
     }
 
     fn after(&mut self, delay: u64, at: usize, event: Event) {
-        self.count += 1;
-        self.events.insert((self.now + delay, self.count), (at, event));
+        self.events.push(self.now + delay, (at, event));
     }
 
     fn step(&mut self, at: usize, event: Event) {
@@ -129,8 +127,7 @@ impl Trio {
                     self.append(at, self.rafts[at].log_end() + 1);
                 }
             }
-            while let Some(due) = self.events.first_entry().filter(|due| due.key().0 <= self.now) {
-                let (at, event) = due.remove();
+            while let Some((_, (at, event))) = self.events.pop_until(self.now) {
                 if stalled == Some(at) { self.after(10, at, event) } else { self.step(at, event) }
             }
         }

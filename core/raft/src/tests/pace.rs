@@ -1,8 +1,8 @@
 //! Tests a replica that is farther away than the others, while a record is appended in each millisecond.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millrace_support::Scheduler;
 use millrace_types::Offset;
 
 use super::compaction::{NOW, instance};
@@ -23,9 +23,7 @@ struct Load {
     flushes: bool,
     promotes: bool,
     now: u64,
-    /// By their time of arrival and their order.
-    messages: BTreeMap<(u64, usize), Envelope>,
-    count: usize,
+    messages: Scheduler<Envelope>,
 }
 
 impl Load {
@@ -37,9 +35,10 @@ impl Load {
         let configuration = Configuration { learners, ..Configuration::first(voters) };
         let found = || Restored { configuration: configuration.clone(), ..Restored::default() };
         let rafts = (1..=3).map(|id| Raft::new(instance(id), found(), Settings::default(), 1)).collect();
-        let mut load =
-            Self { rafts, far, most, flushes: true, promotes: true, now: 0, messages: BTreeMap::new(), count: 0 };
-        (1..=3).for_each(|id| load.step(id, Event::Start));
+        let mut load = Self { rafts, far, most, flushes: true, promotes: true, now: 0, messages: Scheduler::default() };
+        for id in 1..=3 {
+            load.step(id, Event::Start);
+        }
         load.connect(2);
         load.run(1_000);
         load.connect(3);
@@ -83,8 +82,7 @@ impl Load {
     fn send(&mut self, envelope: Envelope) {
         let is_far = [envelope.from.key, envelope.to].contains(&instance(3).key);
         if !is_far || self.now >= 1_000 {
-            self.count += 1;
-            self.messages.insert((self.now + if is_far { self.far } else { 10 }, self.count), envelope);
+            self.messages.push(self.now + if is_far { self.far } else { 10 }, envelope);
         }
     }
 
@@ -98,8 +96,7 @@ impl Load {
             if self.rafts[0].admission().is_ok() {
                 self.append(1, self.rafts[0].status().position.offset + 1);
             }
-            while let Some(due) = self.messages.first_entry().filter(|due| due.key().0 <= self.now) {
-                let envelope = due.remove();
+            while let Some((_, envelope)) = self.messages.pop_until(self.now) {
                 self.step(envelope.to.broker.0, Event::Receive(envelope));
                 let key = instance(3).key;
                 if self.promotes

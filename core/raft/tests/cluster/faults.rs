@@ -49,7 +49,7 @@ impl World {
         for other in others.into_iter().filter(|other| all || *other == chosen) {
             for (from, to) in [(other, at), (at, other)] {
                 if (to == at && inwards) || (from == at && outwards) {
-                    self.blocked.insert((from, to));
+                    self.network.block((from, to));
                     self.at(until, Planned::Unblock { from, to });
                 }
             }
@@ -217,7 +217,7 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.note("healed".to_owned());
         self.healed = true;
-        self.blocked.clear();
+        self.network.heal();
         for at in 0..self.hosts.len() {
             self.hosts[at].paused_until = 0;
             self.boot(at);

@@ -43,7 +43,7 @@ impl World {
     pub(crate) fn deliver(&mut self, mut envelope: Envelope, payload: &[LogRecord]) {
         let from = self.index(envelope.from.key);
         let to = self.index(envelope.to);
-        if self.blocked.contains(&(from, to)) || self.hosts[to].raft.is_none() {
+        if self.network.is_blocked((from, to)) || self.hosts[to].raft.is_none() {
             return;
         }
         if let Some(kept) = self.kept.get_mut(&(from, to)) {
@@ -115,7 +115,7 @@ impl World {
             let speaks =
                 speaks && self.hosts[a].incarnations.get(&self.hosts[b].key).is_none_or(|known| incarnation >= *known);
             let contact = &mut self.contacts[a][b];
-            if speaks && !self.blocked.contains(&(b, a)) {
+            if speaks && !self.network.is_blocked((b, a)) {
                 contact.last = self.now;
                 if contact.up != Some(incarnation) {
                     contact.up = Some(incarnation);

@@ -122,13 +122,18 @@ impl Stage {
                 host.incarnation = 1 << millrace_types::START_BITS;
             }
             "shed" => self.shed(broker(words[0])),
-            "block" => world.blocked.extend(words.iter().flat_map(|word| links(word))),
+            "block" => {
+                for link in words.iter().flat_map(|word| links(word)) {
+                    world.network.block(link);
+                }
+            }
             "isolate" => {
                 let at = broker(words[0]);
-                let others = (0..world.hosts.len()).filter(|other| *other != at);
-                world.blocked.extend(others.flat_map(|other| [(at, other), (other, at)]));
+                for other in (0..world.hosts.len()).filter(|other| *other != at) {
+                    world.network.set_connected(at, other, false);
+                }
             }
-            "heal" => world.blocked.clear(),
+            "heal" => world.network.heal(),
             "keep" => links(words[0]).into_iter().for_each(|link| drop(world.kept.insert(link, Vec::new()))),
             "deliver" => self.deliver_kept(words[0], words.get(1).map_or(usize::MAX, |count| number(count))),
             "hold" => world.hosts[broker(words[0])].held = (true, true),

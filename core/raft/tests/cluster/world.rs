@@ -1,10 +1,10 @@
 //! The simulated cluster, its event queue, and the main loop of a run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millrace_raft::mutation::Mutation;
 use millrace_raft::{Configuration, ConfigurationId, Envelope, Event, ReplicaKey, Voter, VoterRole};
-use millrace_support::SeededRng;
+use millrace_support::{Network, Scheduler, SeededRng};
 use millrace_types::Offset;
 
 use crate::host::Host;
@@ -83,11 +83,10 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) rng: SeededRng,
     pub(crate) now: u64,
-    queue: BTreeMap<(u64, u64), Planned>,
-    sequence: u64,
+    queue: Scheduler<Planned>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) contacts: Vec<Vec<Contact>>,
-    pub(crate) blocked: BTreeSet<(usize, usize)>,
+    pub(crate) network: Network<usize>,
     /// The messages that a script is holding back, by link `(sender, receiver)`.
     pub(crate) kept: BTreeMap<(usize, usize), Envelopes>,
     pub(crate) ghost: Ghost,
@@ -127,11 +126,10 @@ impl World {
             rng: SeededRng::modular(plan.seed ^ 0x5eed),
             plan,
             now: 0,
-            queue: BTreeMap::new(),
-            sequence: 0,
+            queue: Scheduler::default(),
             hosts,
             contacts: vec![vec![Contact::default(); count]; count],
-            blocked: BTreeSet::new(),
+            network: Network::default(),
             kept: BTreeMap::new(),
             ghost: Ghost::default(),
             violation: None,
@@ -147,8 +145,7 @@ impl World {
     }
 
     pub(crate) fn at(&mut self, when: u64, planned: Planned) {
-        self.sequence += 1;
-        self.queue.insert((when, self.sequence), planned);
+        self.queue.push(when, planned);
     }
 
     pub(crate) fn note(&mut self, line: String) {
@@ -176,12 +173,9 @@ impl World {
 
     /// Processes all events scheduled up to the time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
-        while self.violation.is_none() {
-            match self.queue.first_key_value() {
-                Some(((when, _), _)) if *when <= until => {}
-                _ => break,
-            }
-            let ((when, _), planned) = self.queue.pop_first().expect("there is a first");
+        while self.violation.is_none()
+            && let Some((when, planned)) = self.queue.pop_until(until)
+        {
             self.now = self.now.max(when);
             self.carry_out_planned(planned);
         }
@@ -231,9 +225,7 @@ impl World {
             Planned::Produce => self.produce_somewhere(),
             Planned::Fault => self.fault(),
             Planned::Restart { at } => self.boot(at),
-            Planned::Unblock { from, to } => {
-                self.blocked.remove(&(from, to));
-            }
+            Planned::Unblock { from, to } => self.network.unblock((from, to)),
             Planned::Unstall { at } => {
                 self.hosts[at].stalled = false;
                 self.step(at, Event::Ineligible(false));

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use millrace_protocol::{BatchHeader, BatchLimits, RecordIter, ValidBatches};
 use millrace_raft::{Configuration, Envelope, Message, Position, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig, SimDisk};
-use millrace_support::SeededRng;
+use millrace_support::{Network, Scheduler, SeededRng};
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Offset, TopicId, TopicPartition};
 
 use super::cold::Memory;
@@ -116,10 +116,8 @@ pub struct Cluster {
     pub violations: Option<Vec<(usize, InvariantViolation)>>,
     config: LogConfig,
     membership: Membership,
-    /// Blocked links, each in one direction.
-    blocked: BTreeSet<(usize, usize)>,
-    queue: BTreeMap<(Instant, u64), Happening>,
-    happenings: u64,
+    network: Network<usize>,
+    queue: Scheduler<Happening>,
     next_token: u64,
 }
 
@@ -187,9 +185,8 @@ impl Cluster {
             violations: None,
             config,
             membership,
-            blocked: BTreeSet::new(),
-            queue: BTreeMap::new(),
-            happenings: 0,
+            network: Network::default(),
+            queue: Scheduler::default(),
             next_token: 0,
         };
         for at in 0..brokers {
@@ -274,8 +271,7 @@ impl Cluster {
     }
 
     fn after(&mut self, delay: Duration, happening: Happening) {
-        self.happenings += 1;
-        self.queue.insert((self.now.instant.after(delay), self.happenings), happening);
+        self.queue.push(self.now.instant.after(delay).as_micros(), happening);
     }
 
     fn some_delay(&mut self) -> Duration {

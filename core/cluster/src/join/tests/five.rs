@@ -8,6 +8,7 @@ use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
 use millrace_storage::joining::{self, Affiliation, Joined, Unformatted};
 use millrace_storage::{CrashKind, DiskError, FaultPlan, SimDisk};
+use millrace_support::Scheduler;
 use millrace_types::{BrokerId, DirectoryId, Random};
 
 use super::super::{
@@ -46,8 +47,7 @@ struct Machine {
 struct World {
     random: Random,
     now: u64,
-    events: BTreeMap<(u64, u64), (usize, Event)>,
-    scheduled: u64,
+    events: Scheduler<(usize, Event)>,
     machines: Vec<Machine>,
     /// The metadata of each cluster. All members share one image, as if the metadata log replicated instantly.
     images: BTreeMap<String, Image>,
@@ -61,15 +61,14 @@ impl World {
         let machine = |_| Machine { disk: SimDisk::new(seed, FaultPlan::default()), process: Process::Down, start: 0 };
         let machines = (0..5).map(machine).collect();
         let random = Random::new(seed);
-        let events = BTreeMap::new();
+        let events = Scheduler::default();
         let images = BTreeMap::new();
         let bound = BTreeMap::new();
-        Self { random, now: 0, events, scheduled: 0, machines, images, bound, reports: Vec::new() }
+        Self { random, now: 0, events, machines, images, bound, reports: Vec::new() }
     }
 
     fn at(&mut self, time: u64, place: usize, event: Event) {
-        self.scheduled += 1;
-        self.events.insert((time, self.scheduled), (place, event));
+        self.events.push(time, (place, event));
     }
 
     fn within(&mut self, millis: u64, place: usize, event: Event) {
@@ -84,8 +83,7 @@ impl World {
     }
 
     fn run(&mut self, until: u64) {
-        while let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= until) {
-            let ((now, _), (place, event)) = next.remove_entry();
+        while let Some((now, (place, event))) = self.events.pop_until(until) {
             self.now = now;
             if self.handle(place, event).is_err() {
                 self.crash(place);

@@ -13,6 +13,7 @@ use millrace_metadata::{
 };
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Core, SpaceReport};
+use millrace_support::Network;
 use millrace_types::{BrokerId, DirectoryId, Instant, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -39,8 +40,7 @@ pub(super) struct World {
     pub(super) ms: u64,
     pub(super) image: Image,
     pub(super) sides: BTreeMap<i32, Side>,
-    /// The pairs of brokers without a session, the lower id first.
-    cuts: BTreeSet<(i32, i32)>,
+    network: Network<i32>,
     events: VecDeque<(i32, OperationsEvent)>,
     /// The size that other brokers report for every partition.
     pub(super) partition_bytes: u64,
@@ -107,13 +107,12 @@ impl World {
             (id.0, Side { core, directory, limits: BTreeMap::new(), transfers: Vec::new() })
         };
         let sides = image.brokers().keys().map(side).collect();
-        let (cuts, events) = Default::default();
         let mut world = Self {
             ms: 0,
             image,
             sides,
-            cuts,
-            events,
+            network: Network::default(),
+            events: VecDeque::new(),
             skipped: 0,
             partition_bytes: 0,
             space: BTreeMap::new(),
@@ -133,17 +132,13 @@ impl World {
     }
 
     fn reaches(&self, one: i32, other: i32) -> bool {
-        !self.cuts.contains(&(one.min(other), one.max(other)))
+        self.network.is_connected(one, other)
     }
 
     /// Ends or begins the sessions between `broker` and `others`.
     pub(super) fn set_cut(&mut self, broker: i32, others: impl IntoIterator<Item = i32>, is_cut: bool) {
-        for pair in others.into_iter().filter(|id| *id != broker).map(|id| (id.min(broker), id.max(broker))) {
-            if is_cut {
-                self.cuts.insert(pair)
-            } else {
-                self.cuts.remove(&pair)
-            };
+        for other in others.into_iter().filter(|id| *id != broker) {
+            self.network.set_connected(broker, other, !is_cut);
         }
         self.publish();
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_support::Scheduler;
 use millrace_types::{BrokerId, DirectoryId, Instant, Random};
 use uuid::Uuid;
 
@@ -50,11 +51,9 @@ pub(super) struct Network {
     pub(super) doubts: BTreeSet<(i32, bool)>,
     registered: BTreeSet<BrokerId>,
     brokers: BTreeMap<i32, Broker>,
-    /// The directions (from, to) in which nothing arrives.
-    cuts: BTreeSet<(i32, i32)>,
+    links: millrace_support::Network<i32>,
     sessions: BTreeSet<(i32, i32)>,
-    queue: BTreeMap<(Instant, u64), (i32, Due)>,
-    queued: u64,
+    queue: Scheduler<(i32, Due)>,
     random: Random,
 }
 
@@ -69,10 +68,9 @@ impl Network {
             doubts: BTreeSet::new(),
             registered: (1..=count).map(BrokerId).collect(),
             brokers: BTreeMap::new(),
-            cuts: BTreeSet::new(),
+            links: millrace_support::Network::default(),
             sessions: BTreeSet::new(),
-            queue: BTreeMap::new(),
-            queued: 0,
+            queue: Scheduler::default(),
             random: Random::new(Random::seed(&[seed])),
         }
     }
@@ -117,7 +115,9 @@ impl Network {
     }
 
     pub(super) fn cut(&mut self, directions: impl IntoIterator<Item = (i32, i32)>) {
-        self.cuts.extend(directions);
+        for link in directions {
+            self.links.block(link);
+        }
         self.follow_sessions();
     }
 
@@ -128,7 +128,7 @@ impl Network {
     }
 
     pub(super) fn heal(&mut self) {
-        self.cuts.clear();
+        self.links.heal();
         self.follow_sessions();
     }
 
@@ -136,9 +136,7 @@ impl Network {
     /// other in both directions.
     fn follow_sessions(&mut self) {
         let pairs = self.brokers.keys().flat_map(|one| self.brokers.keys().map(move |other| (*one, *other)));
-        let works = |&(one, other): &(i32, i32)| {
-            one != other && !self.cuts.contains(&(one, other)) && !self.cuts.contains(&(other, one))
-        };
+        let works = |&(one, other): &(i32, i32)| one != other && self.links.is_connected(one, other);
         let sessions: BTreeSet<(i32, i32)> = pairs.filter(works).collect();
         let before = std::mem::replace(&mut self.sessions, sessions.clone());
         for (id, other) in before.difference(&sessions) {
@@ -184,15 +182,14 @@ impl Network {
         if let Some(tapped) = &mut self.tapped {
             tapped.push((to, payload.clone()));
         }
-        if !self.cuts.contains(&(from, to)) && self.random.below(100) >= self.loss {
+        if !self.links.is_blocked((from, to)) && self.random.below(100) >= self.loss {
             let delay = Duration::from_micros(200) + self.random.delay_below(Duration::from_millis(5));
             self.push(self.now.after(delay), to, Due::Datagram(payload));
         }
     }
 
     fn push(&mut self, at: Instant, id: i32, due: Due) {
-        self.queued += 1;
-        self.queue.insert((at, self.queued), (id, due));
+        self.queue.push(at.as_micros(), (id, due));
     }
 
     fn handle(&mut self, id: i32, due: Due) {
@@ -217,9 +214,8 @@ impl Network {
 
     pub(super) fn run(&mut self, time: Duration) {
         let end = self.now.after(time);
-        while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
-            let ((at, _), (id, due)) = next.remove_entry();
-            self.now = at;
+        while let Some((at, (id, due))) = self.queue.pop_until(end.as_micros()) {
+            self.now = Instant::from_micros(at);
             self.handle(id, due);
         }
         self.now = end;

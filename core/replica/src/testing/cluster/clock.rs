@@ -13,7 +13,7 @@ impl Cluster {
         match happening {
             Happening::Frame { to, envelope, records } => {
                 let from = usize::try_from(envelope.from.key.broker.0).expect("an index");
-                if !self.blocked.contains(&(from, to)) {
+                if !self.network.is_blocked((from, to)) {
                     self.step(to, ReplicaEvent::Peer { envelope, records });
                 }
             }
@@ -36,14 +36,14 @@ impl Cluster {
     fn next(&mut self, end: Instant) -> bool {
         let timers = self.nodes.iter().enumerate().filter(|(at, _)| self.runs(*at));
         let timer = timers.map(|(at, node)| (node.timer, at)).min().filter(|(due, _)| *due <= end);
-        let queued = self.queue.first_key_value().map(|(due, _)| due.0).filter(|due| *due <= end);
+        let queued = Some(Instant::from_micros(self.queue.next_at())).filter(|due| *due <= end);
         let is_timer = timer.is_some_and(|(due, _)| queued.is_none_or(|queued| due < queued));
         let Some(due) = (if is_timer { timer.map(|(due, _)| due) } else { queued }) else { return false };
         self.pass_to(due.max(self.now.instant));
         if is_timer && let Some((_, at)) = timer {
             self.nodes[at].timer = Instant::NEVER;
             self.step(at, ReplicaEvent::Timer);
-        } else if let Some((_, happening)) = self.queue.pop_first() {
+        } else if let Some((_, happening)) = self.queue.pop() {
             self.happen(happening);
         }
         true

@@ -8,13 +8,7 @@ use crate::ReplicaEvent;
 impl Cluster {
     /// Blocks or restores the link between two brokers, in both directions.
     pub fn link(&mut self, a: usize, b: usize, up: bool) {
-        for way in [(a, b), (b, a)] {
-            if up {
-                self.blocked.remove(&way)
-            } else {
-                self.blocked.insert(way)
-            };
-        }
+        self.network.set_connected(a, b, up);
         self.update_sessions();
     }
 
@@ -30,7 +24,7 @@ impl Cluster {
         self.loss = 0;
         self.delay = 1;
         self.lost.clear();
-        self.blocked.clear();
+        self.network.heal();
         for at in 0..self.nodes.len() {
             self.nodes[at].hold = false;
             if !self.runs(at) {
@@ -49,7 +43,7 @@ impl Cluster {
                     continue;
                 }
                 let lives = self.runs(of);
-                let reaches = lives && !self.blocked.contains(&(of, by));
+                let reaches = lives && !self.network.is_blocked((of, by));
                 if reaches && self.nodes[by].reaches.insert(of) {
                     let peer = self.nodes[of].storage.me();
                     self.step(by, ReplicaEvent::SessionUp(peer));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_replica::Core;
-use millrace_support::SeededRng;
+use millrace_support::{Scheduler, SeededRng};
 use millrace_types::{DirectoryId, Instant, Now, TopicPartition};
 
 use super::invariant;
@@ -53,8 +53,7 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) rng: SeededRng,
     pub(crate) now: u64,
-    number: u64,
-    pub(crate) actions: BTreeMap<(u64, u64), Action>,
+    pub(crate) actions: Scheduler<Action>,
     pub(crate) processes: Vec<Process>,
     pub(crate) disks: Vec<Disk>,
     pub(crate) connections: Vec<Connection>,
@@ -77,8 +76,7 @@ impl World {
             plan,
             rng,
             now: 1_000,
-            number: 0,
-            actions: BTreeMap::new(),
+            actions: Scheduler::default(),
             processes: Vec::new(),
             disks: Vec::new(),
             connections: Vec::new(),
@@ -126,8 +124,7 @@ impl World {
     }
 
     pub(crate) fn after(&mut self, delay: u64, action: Action) {
-        self.number += 1;
-        self.actions.insert((self.now + delay, self.number), action);
+        self.actions.push(self.now + delay, action);
     }
 
     pub(crate) fn violate(&mut self, invariant: &'static str, text: String) {
@@ -149,11 +146,9 @@ impl World {
     }
 
     pub(crate) fn run_until(&mut self, end: u64) {
-        while let Some(((at, number), action)) = self.actions.pop_first() {
-            if at > end || self.violation.is_some() {
-                self.actions.insert((at, number), action);
-                break;
-            }
+        while self.violation.is_none()
+            && let Some((at, action)) = self.actions.pop_until(end)
+        {
             self.now = at;
             self.act(action);
         }
@@ -383,10 +378,9 @@ impl World {
             }
             SessionsEffect::Subsystem { .. } | SessionsEffect::Notify { .. } => {}
             SessionsEffect::Timer(at) => {
-                self.number += 1;
-                let number = self.number;
+                self.processes[process].timer += 1;
+                let number = self.processes[process].timer;
                 let at = at.as_micros().max(self.now + 1_000);
-                self.processes[process].timer = number;
                 if at < u64::MAX / 2 {
                     self.after(at - self.now, Action::Timer { process, number });
                 }
