@@ -3,13 +3,13 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::Instant;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::proxy::Proxy;
-use crate::common::{Broker, DEADLINE, commit, program, signal, text, until, wait};
+use crate::common::{Broker, DEADLINE, Process, commit, program, text, until};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
@@ -162,16 +162,22 @@ fn run(broker: &Broker, line: &str, code: i32, parts: &[&str]) {
 }
 
 /// A command that runs in the background, and is killed if the test fails.
-struct Background(Child, mpsc::Receiver<String>);
+struct Background {
+    process: Process,
+    output: ChildStdout,
+    errors: mpsc::Receiver<String>,
+}
 
 impl Background {
     fn start(broker: &Broker, line: &str) -> Self {
         let mut command = command(broker, line);
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
-        let errors = BufReader::new(child.stderr.take().expect("piped"));
+        let mut process =
+            Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped())).expect("the binary runs");
+        let (_, output, errors) = process.pipes();
+        let errors = BufReader::new(errors.expect("piped"));
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || errors.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Self(child, lines)
+        Self { process, output: output.expect("piped"), errors: lines }
     }
 
     /// Reads standard error up to a line that contains `part`.
@@ -179,16 +185,13 @@ impl Background {
         let mut said = String::new();
         let end = Instant::now() + DEADLINE;
         while !said.contains(part) {
-            let line = self.1.recv_timeout(end.saturating_duration_since(Instant::now()));
+            let line = self.errors.recv_timeout(end.saturating_duration_since(Instant::now()));
             said += &(line.unwrap_or_else(|error| panic!("{part} is not in {said}: {error}")) + "\n");
         }
     }
-}
 
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _gone = self.0.kill();
-        let _gone = self.0.wait();
+    fn wait(&mut self) -> ExitStatus {
+        self.process.wait(DEADLINE).expect("a child").expect("the process ends")
     }
 }
 
@@ -263,9 +266,9 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     run(cluster.broker(1), "cluster decommission 1 2 3 4 --reduce-replicas", 5, &["no broker would hold data"]);
     let mut first = Background::start(cluster.broker(1), "cluster decommission 4 --rate 50MB/s");
     first.says("operation 2 (decommission broker 4) has begun");
-    signal(first.0.id(), Signal::INT);
+    first.process.signal(Signal::INT).expect("it runs");
     first.says("`millrace cluster cancel 2 --admin 127.0.0.1:");
-    assert_eq!(wait(&mut first.0).signal(), Some(2));
+    assert_eq!(first.wait().signal(), Some(2));
     let (_, operation) = get(&cluster, 2, "cluster/operations/2");
     assert_eq!((&operation["state"], &operation["bytes_per_second"]), (&json!("running"), &json!(50_000_000)));
 
@@ -275,8 +278,8 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     cluster.kill(4);
     second.says("asking the other brokers");
     cluster.restart(3);
-    assert!(wait(&mut second.0).success());
-    let last = BufReader::new(second.0.stdout.take().expect("piped")).lines().last().expect("a line").expect("text");
+    assert!(second.wait().success());
+    let last = BufReader::new(&mut second.output).lines().last().expect("a line").expect("text");
     assert_eq!(serde_json::from_str::<Value>(&last).expect("JSON")["state"], "done", "{last}");
     run(cluster.broker(1), "cluster decommission 4", 0, &["operation 2 (decommission broker 4): done"]);
     until("three brokers", || (get(&cluster, 3, "cluster/status").1["brokers"].as_array()?.len() == 3).then_some(()));

@@ -4,15 +4,15 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use millrace_kit::openapi::Transcript;
-use millrace_kit::{DEADLINE, Signal, binary, http, program, signal, until, wait};
+use millrace_kit::{DEADLINE, Process, Signal, binary, http, program, signal, until};
 use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
 
 struct Dev {
-    child: Child,
+    process: Process,
     addresses: Value,
     output: BufReader<std::io::PipeReader>,
     _transcript: Transcript,
@@ -24,7 +24,7 @@ impl Dev {
         command.process_group(0).stdout(writer.try_clone().expect("a descriptor")).stderr(writer);
         let transcript = Transcript::of(command);
         let mut dev = Self {
-            child: command.spawn().expect("it runs"),
+            process: Process::start(command).expect("it runs"),
             addresses: Value::Null,
             output: BufReader::new(reader),
             _transcript: transcript,
@@ -66,11 +66,9 @@ impl Dev {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
-}
 
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ended = (self.child.kill(), self.child.wait());
+    fn wait(&mut self) -> ExitStatus {
+        self.process.wait(DEADLINE).expect("a child").expect("the process ends")
     }
 }
 
@@ -120,8 +118,9 @@ fn a_stopped_broker_returns_with_its_port_and_its_records() {
             assert_eq!(dev.shell(r#""$0" consume t --exit-at-end"#), "kept\n");
         }
         assert_eq!(dev.http("control", "POST", "/dev/brokers/4/stop", "").0, 404);
-        drop(dev.child.stdin.take());
-        assert!(wait(&mut dev.child).success() && !Path::new(dev.text("data_dir")).exists());
+        let (stdin, ..) = dev.process.pipes();
+        drop(stdin);
+        assert!(dev.wait().success() && !Path::new(dev.text("data_dir")).exists());
     }
 }
 
@@ -149,12 +148,14 @@ fn leaves_nothing(target: &str, ending: Signal) {
     let line = format!("{} {}", dev.line("pids"), dev.addresses["pid"]);
     let pids: Vec<u32> = line.split(' ').filter_map(|pid| pid.parse().ok()).collect();
     match target {
-        "group" => kill_process_group(Pid::from_child(&dev.child), ending).expect("it runs"),
+        "group" => {
+            kill_process_group(Pid::from_raw(dev.process.id().cast_signed()).expect("a pid"), ending).expect("it runs")
+        }
         "worker" => signal(pids[0], ending),
         "command" => signal(pids[1], ending),
-        _ => signal(dev.child.id(), ending),
+        _ => signal(dev.process.id(), ending),
     }
-    let status = wait(&mut dev.child);
+    let status = dev.wait();
     assert_eq!(status.signal().or_else(|| Some(status.code()? - 128)), Some(ending.as_raw()), "{target}");
     let runs =
         |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
