@@ -49,12 +49,12 @@ pub(super) fn plan<'a>(
         results.push((name, outcome));
     }
     if validate_only {
-        changes.clear();
         for (_, outcome) in &mut results {
             if let Ok(topic) = outcome {
                 topic.id = TopicId(uuid::Uuid::nil());
             }
         }
+        return CommandPlan::validated(image, &changes, CommandResult::CreatedTopics(results));
     }
     apps::above_lost_cluster(image, CommandPlan::new(changes, CommandResult::CreatedTopics(results)))
 }

@@ -62,6 +62,18 @@ impl CommandPlan {
         Self { entry, result }
     }
 
+    /// A command that only asks whether it could make `changes`. It gets the same refusal as one that makes them.
+    fn validated(image: &Image, changes: &[Change], result: CommandResult) -> Self {
+        Self::refuse_missing_application(image, changes).unwrap_or(Self { entry: None, result })
+    }
+
+    /// Returns the refusal of `changes`, if one of them needs an application that this build lacks.
+    fn refuse_missing_application(image: &Image, changes: &[Change]) -> Option<Self> {
+        let missing = Missing(image.local().config.missing());
+        let cause = changes.iter().find_map(|change| missing.check_change(image, change).err())?;
+        Some(Self::refused(ErrorCode::PolicyViolation, &format!("The broker refuses this: {cause}.")))
+    }
+
     /// A command that was refused as a whole.
     fn refused(code: ErrorCode, message: &str) -> Self {
         Self { entry: None, result: CommandResult::Failed(ItemError::new(code, message)) }
@@ -73,12 +85,9 @@ impl CommandPlan {
 #[must_use]
 pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan {
     let planned = plan_command(image, ids, command);
-    let missing = Missing(image.local().config.missing());
-    let mut changes = planned.entry.iter().flat_map(|entry| &entry.changes);
-    match changes.try_for_each(|change| missing.check_change(image, change)) {
-        Ok(()) => planned,
-        Err(cause) => CommandPlan::refused(ErrorCode::PolicyViolation, &format!("The broker refuses this: {cause}.")),
-    }
+    let refusal =
+        planned.entry.as_ref().and_then(|entry| CommandPlan::refuse_missing_application(image, &entry.changes));
+    refusal.unwrap_or(planned)
 }
 
 fn plan_command(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan {

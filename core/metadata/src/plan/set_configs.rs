@@ -35,7 +35,7 @@ pub(super) fn plan(image: &Image, request: SetConfigs) -> CommandPlan {
         results.push((change.resource.clone(), outcome));
     }
     if request.validate_only {
-        changes.clear();
+        return CommandPlan::validated(image, &changes, CommandResult::SetConfigs(results));
     }
     CommandPlan::new(changes, CommandResult::SetConfigs(results))
 }

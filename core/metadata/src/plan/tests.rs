@@ -9,6 +9,7 @@ mod delete_topics;
 mod kinds;
 mod later_release;
 mod limits;
+mod missing_application;
 mod operations;
 mod pairs;
 mod policy;

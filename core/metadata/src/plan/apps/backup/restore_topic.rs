@@ -37,15 +37,14 @@ pub(in crate::plan) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreT
         let folder =
             Some(Box::new(Folder { id: 1, path, is_restored: true, source: copy.map(|copy| copy.source.clone()) }));
         let tiering = TieringRecord { folder, gone_folder: 0, first_generation: generation };
-        if !validate_only {
-            changes = deletion;
-            changes.extend([Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))]);
-            let is_done = copy.is_some_and(|copy| copy.undo.is_none());
-            changes.extend(is_done.then(|| Change::Tiering(TieringChange::SetCopy(name.clone(), None))));
-        }
+        changes = deletion;
+        changes.extend([Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))]);
+        let is_done = copy.is_some_and(|copy| copy.undo.is_none());
+        changes.extend(is_done.then(|| Change::Tiering(TieringChange::SetCopy(name.clone(), None))));
         Ok(created)
     });
-    CommandPlan::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
+    let result = CommandResult::CreatedTopics(vec![(name, outcome)]);
+    if validate_only { CommandPlan::validated(image, &changes, result) } else { CommandPlan::new(changes, result) }
 }
 
 /// Returns the deletion of the topic that an `undo` replaces, and the creation of `topic`. It is tiered unless it says
