@@ -70,7 +70,8 @@ pub use image::{ClientMetrics, GroupConfigs, Image, LocalState};
 pub use initial_topics::initial_topics;
 pub use late_witness::awaits_witness;
 pub use leader_racks::LeaderRacks;
-pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
+pub use name::apps::SCHEMAS;
+pub use name::{CONSUMER_OFFSETS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
 pub use placement::{Placement, fatal_rack, place};
 pub use plan::{

@@ -1,16 +1,12 @@
 //! Kafka's rules for topic names, and the names with a special meaning.
 
+pub(crate) mod apps;
+
 /// The topic in which consumer groups keep their offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 /// The internal topic that stores the state of transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
-
-/// The topic in which the schema registry keeps its state, while it is on.
-pub const SCHEMAS: &str = "_schemas";
-
-/// The topics in which the cluster can keep its own state.
-pub(crate) const STATE_TOPICS: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS];
 
 /// The topic in which Kafka keeps share groups. Millrace stores nothing in it. It still counts as internal, because
 /// clients omit it from topic lists and pattern subscriptions.

@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::STATE_TOPICS;
+use crate::name::apps::STATE_TOPICS;
 use crate::topic::{Assignment, Topic};
 
 /// An internal topic with fewer replicas than its configured replication factor.

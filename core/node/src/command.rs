@@ -20,7 +20,7 @@ pub(crate) const MAX_COMMAND: usize = 4 << 20;
 pub enum ServiceCall {
     /// Runs a command.
     Command(ClientCommand),
-    /// Asks the registry for its objections to these schemas, in the form of [`crate::registered::encode`].
+    /// Asks the registry for its objections to these schemas, in the form of [`crate::apps::registered::encode`].
     Validate(Vec<SchemaUse>),
 }
 

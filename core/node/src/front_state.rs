@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use crate::apps::adoption::ReservedNames;
 use crate::apps::queues::delays::Delays;
 use crate::apps::queues::job_batches::JobBatches;
+use crate::apps::registered::RegisteredSchemas;
 use crate::connection_state::ParkedSessions;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
@@ -25,7 +26,6 @@ use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
 use crate::producer_ids::ProducerIds;
 use crate::quota::Quotas;
-use crate::registered::RegisteredSchemas;
 use crate::responses::Responses;
 use crate::settings::Settings;
 

@@ -8,7 +8,7 @@
 
 mod aborted;
 pub mod api;
-mod apps;
+pub mod apps;
 pub mod audit;
 mod call;
 pub mod command;
@@ -43,8 +43,6 @@ pub mod transaction;
 pub mod wire;
 
 pub use api::BuildJob;
-pub use apps::queues::dead_letters;
-pub use apps::registered;
 pub use call::{Answer, Call};
 pub use fetch_session::FetchSessions;
 pub use front_state::FrontState;

@@ -14,7 +14,7 @@ use millrace_metadata::config::{
     GROUP_SHARE_RECORD_LOCK_DURATION_MS, SHARE_ISOLATION_LEVEL, SHARE_RECORD_LOCK_DURATION_MS, SHARE_TOPICS, derived,
 };
 use millrace_metadata::membership::Feature;
-use millrace_node::dead_letters::{DeadLetterError, Envelope};
+use millrace_node::apps::queues::dead_letters::{DeadLetterError, Envelope};
 use millrace_node::group::JobCounts;
 use millrace_services::caller::Caller;
 use millrace_services::error::{Reply, ServiceError, StatusCode};

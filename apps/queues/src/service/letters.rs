@@ -7,7 +7,7 @@ use millrace_client::ClientError;
 use millrace_host::{Failure, FetchLimits, Leader, LeaderClient, Read};
 use millrace_metadata::Image;
 use millrace_metadata::config::DEAD_LETTER_TOPIC;
-use millrace_node::dead_letters::{HEADERS, REDRIVE_GROUP};
+use millrace_node::apps::queues::dead_letters::{HEADERS, REDRIVE_GROUP};
 use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
 use millrace_services::caller::Caller;
 use millrace_services::error::{ServiceError, StatusCode};

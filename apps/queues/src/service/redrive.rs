@@ -19,7 +19,7 @@ use std::time::Duration;
 use millrace_host::{LeaderClient, RetryBudget};
 use millrace_metadata::Topic;
 use millrace_metadata::tiering::topic_of_folder;
-use millrace_node::dead_letters::{Envelope, HEADERS, REDRIVE_SEQUENCE};
+use millrace_node::apps::queues::dead_letters::{Envelope, HEADERS, REDRIVE_SEQUENCE};
 use millrace_node::group::JobCounts;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_services::caller::Caller;

@@ -16,7 +16,7 @@ use millrace_metadata::config::{
 };
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{ConfigOperationKind, ConfigResource, Image};
-use millrace_node::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
+use millrace_node::apps::queues::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
 use millrace_node::group::JobCounts;
 use millrace_pools::Kind;
 use millrace_protocol::crc32c;

@@ -18,7 +18,7 @@ use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::poll_fn;
 use millrace_metadata::Topic;
-use millrace_node::registered;
+use millrace_node::apps::registered;
 use millrace_schemas::registry::View;
 use millrace_services::caller::Caller;
 use millrace_types::schema::{Part, SchemaUse, Strategy};

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_node::dead_letters::HEADERS;
+use millrace_node::apps::queues::dead_letters::HEADERS;
 use millrace_node::group::Job;
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
 use millrace_types::{Instant, Now, Offset, Timestamp, TopicPartition};

@@ -3,7 +3,8 @@
 use super::key::after;
 use super::queue_keys::safe_default;
 use super::*;
-use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
+use crate::name::apps::SCHEMAS;
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_types::schema::Strategy;
 use millrace_types::{FolderId, TierSettings};
 use std::collections::BTreeMap;

@@ -28,7 +28,8 @@ use crate::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETE
 use crate::entry::{Change, Entry, NewAssignments, TopicRecord};
 use crate::image::Image;
 use crate::membership::{FEATURE_LEVEL, MembershipChange};
-use crate::name::{CONSUMER_OFFSETS, STATE_TOPICS, TRANSACTION_STATE, check_topic_name};
+use crate::name::apps::STATE_TOPICS;
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE, check_topic_name};
 use crate::plan::{internal_configs, own_topic_with_key};
 use crate::tiering::{Folder, TieringChange, TieringRecord, cluster_folder};
 use crate::topic::Assignment;

@@ -24,7 +24,8 @@ use crate::entry::{Change, Entry};
 use crate::force::{GENERATION_EPOCHS, SKIPPED_NUMBERS};
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::{STATE_TOPICS, is_internal};
+use crate::name::apps::STATE_TOPICS;
+use crate::name::is_internal;
 use crate::topic::Topic;
 
 /// A century. Compaction has no value for "never".

@@ -1,5 +1,5 @@
 //! The state that the connections of a broker share for the applications.
 
 pub(crate) mod adoption;
-pub(crate) mod queues;
+pub mod queues;
 pub mod registered;

@@ -15,8 +15,8 @@ use millrace_types::schema::{Part, SchemaUse};
 use millrace_types::{ErrorCode, Offset, TopicId};
 
 use super::{Client, Refusal};
+use crate::apps::registered;
 use crate::command::ServiceCall;
-use crate::registered;
 
 /// Returns the base offset that `batch` names, and replaces it by the 0 that the check of a batch demands.
 pub(super) fn take_base_offset(batch: &mut Bytes) -> Option<Offset> {

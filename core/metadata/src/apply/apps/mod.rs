@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::image::Image;
 use crate::image::apps::keys::is_store;
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 use crate::topic::Topic;
 
 /// Follows the deletion of `topic`.

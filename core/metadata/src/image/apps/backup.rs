@@ -2,7 +2,7 @@
 
 use crate::config::{CONDITIONAL_APPEND_ENABLE, REMOTE_BACKUP_ALL_ENABLE};
 use crate::image::Image;
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 use crate::topic::Topic;
 
 /// Whether the topic gives tokens or ids. If it was restored, these rely on its folder.

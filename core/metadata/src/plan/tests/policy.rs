@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::RestoreTopic;
 use crate::membership::{FEATURE_LEVEL, MembershipChange};
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 use crate::tiering::{CopySource, StoreReport, TopicCopy, Undo};
 use crate::{Change, Entry, TopicPolicy};
 

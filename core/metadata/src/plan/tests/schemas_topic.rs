@@ -6,7 +6,7 @@ use crate::command::{
     TopicRef,
 };
 use crate::membership::{FEATURE_LEVEL, Feature, MembershipChange};
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 
 fn ensure() -> Command {
     Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }

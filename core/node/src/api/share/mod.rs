@@ -5,17 +5,16 @@
 //!
 //! - `session` checks the share session, and collects the partitions of a request.
 //! - `part` is one such partition, and `offer` reads its log. `records` finds the batches in what was read.
-//! - `planned` and `thinning` have what queues add to this: reads by a plan, and batches with only the acquired jobs.
+//! - `apps` has what the applications add to this.
 //! - `waiting` calls the coordinator until the request can be answered.
 //! - `offsets` is shared by the three APIs about start offsets.
 
+mod apps;
 mod offer;
 pub(super) mod offsets;
 mod part;
-mod planned;
 mod records;
 mod session;
-mod thinning;
 mod waiting;
 
 use millrace_coordinator::{Catalog, Refusal};

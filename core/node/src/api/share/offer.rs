@@ -11,8 +11,8 @@ use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
 use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
 
+use super::apps::planned::first_plan;
 use super::part::Part;
-use super::planned::first_plan;
 use super::records::batches;
 use crate::aborted::AbortedBatches;
 use crate::remote::{BothTiers, RemoteReadError};

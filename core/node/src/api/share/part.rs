@@ -12,8 +12,8 @@ use millrace_tier::Search;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
+use super::apps::thinning::BatchReader;
 use super::records;
-use super::thinning::BatchReader;
 use crate::api::access::Resource;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, lookup};

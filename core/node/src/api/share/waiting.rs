@@ -22,9 +22,9 @@ use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, S
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant};
 
+use super::apps::planned;
 use super::offer::{MAX_DECOMPRESSED, Offers, ReadSettings, Wanted};
 use super::part::Part;
-use super::planned;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::access::Resource;
 use crate::api::{Context, Event, Progress, Step, Waiting};

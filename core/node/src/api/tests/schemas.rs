@@ -8,9 +8,9 @@ use millrace_replica::ConnectionId;
 use millrace_types::ErrorCode;
 use millrace_types::schema::SchemaId;
 
+use crate::apps::registered;
 use crate::call::Answer;
 use crate::command::ServiceCall;
-use crate::registered;
 use crate::testing::{START_WALL, World, produce};
 
 const VERSION: i16 = 9;

@@ -14,8 +14,8 @@ use millrace_replica::{Acks, MAX_BATCH, PartitionOp, PartitionView, ReplyTo};
 use millrace_storage::{ReadError, StorageJob, WarmJob};
 use millrace_types::{ErrorCode, Now, TopicPartition};
 
+use crate::apps::queues::dead_letters::{DeadLetterError, Envelope};
 use crate::call::{Answer, Call};
-use crate::dead_letters::{DeadLetterError, Envelope};
 use crate::host::message::{answer_message, reply};
 use crate::host::{Host, Message};
 use crate::metadata_core::MetadataEvent;

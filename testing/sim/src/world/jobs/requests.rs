@@ -28,7 +28,7 @@ use millrace_host::{Brokers, text};
 use millrace_metadata::config::derived;
 use millrace_mirror::source;
 use millrace_node::Call;
-use millrace_node::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
+use millrace_node::apps::queues::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 

@@ -12,7 +12,7 @@ use crate::config::{CONDITIONAL_APPEND_ENABLE, REMOTE_BACKUP_ALL_ENABLE};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{Feature, OperationKind};
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::plan::CommandPlan;
 use crate::plan::tiering::{lack, reported};

@@ -10,7 +10,8 @@ use crate::config::{
 };
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::name::{SCHEMAS, check_topic_name, holds_state};
+use crate::name::apps::SCHEMAS;
+use crate::name::{check_topic_name, holds_state};
 use crate::outcome::Outcome;
 use crate::plan::edit::invalid;
 

@@ -6,7 +6,7 @@ use millrace_metadata::{ConfigOperation, ConfigOperationKind, ConfigResource, It
 use millrace_types::ErrorCode;
 
 use crate::api::Context;
-use crate::dead_letters::NO_GROUPS;
+use crate::apps::queues::dead_letters::NO_GROUPS;
 
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.

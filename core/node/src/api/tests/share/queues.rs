@@ -17,8 +17,8 @@ use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal};
 
 use super::{EARLIEST, Fixture, acquired};
+use crate::apps::queues::dead_letters::{DeadLetterError, Envelope};
 use crate::call::Answer;
-use crate::dead_letters::{DeadLetterError, Envelope};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::admin::text;
 use crate::testing::{fetch, produce};

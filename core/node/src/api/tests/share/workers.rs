@@ -7,7 +7,7 @@ use millrace_protocol::{BatchBuilder, BatchHeader, CRC_START, Codec, HEADER_LEN,
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::{EARLIEST, Fixture, acquired};
-use crate::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
+use crate::apps::queues::dead_letters::{REDRIVE_GROUP, REDRIVE_SEQUENCE};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::admin::text;
 use crate::testing::{fetch, produce};

@@ -11,7 +11,7 @@ use millrace_pools::Kind;
 use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord};
 use millrace_types::TopicPartition;
 
-use super::records::{Acquired, within};
+use crate::api::share::records::{Acquired, within};
 use crate::apps::queues::job_batches::JobBatches;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
@@ -23,16 +23,16 @@ const CODEC_BITS: i16 = 0x07;
 
 /// Reads the records in the batches of one partition.
 #[derive(Clone, Copy)]
-pub(super) struct BatchReader<'a> {
-    pub(super) front: &'a FrontState,
+pub(in crate::api::share) struct BatchReader<'a> {
+    pub(in crate::api::share) front: &'a FrontState,
     /// The connection whose owner pays for cached records.
-    pub(super) client: Option<&'a ConnectionState>,
-    pub(super) partition: TopicPartition,
+    pub(in crate::api::share) client: Option<&'a ConnectionState>,
+    pub(in crate::api::share) partition: TopicPartition,
 }
 
 impl BatchReader<'_> {
     /// Returns the records of `batch`, unless they cannot be decompressed within `limit`.
-    pub(super) fn records(&self, header: &BatchHeader, batch: &Bytes, limit: usize) -> Option<Bytes> {
+    pub(in crate::api::share) fn records(&self, header: &BatchHeader, batch: &Bytes, limit: usize) -> Option<Bytes> {
         if header.codec() == Some(Codec::None) {
             return Some(batch.slice(HEADER_LEN..));
         }
@@ -43,7 +43,7 @@ impl BatchReader<'_> {
 
     /// Returns `batch` with only its `acquired` records and without compression, if that pays. It has the form that
     /// compaction leaves, which every client reads. The size of all its records is taken from `budget`.
-    pub(super) fn thin(
+    pub(in crate::api::share) fn thin(
         &self,
         header: &BatchHeader,
         batch: &Bytes,

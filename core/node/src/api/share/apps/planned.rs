@@ -11,13 +11,13 @@ use millrace_replica::redriven::is_redriven;
 use millrace_storage::LogView;
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
-use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers};
-use super::part::Part;
-use super::records::batches;
 use super::thinning::BatchReader;
 use crate::aborted::AbortedBatches;
 use crate::api::Context;
-use crate::dead_letters::REDRIVE_GROUP;
+use crate::api::share::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers};
+use crate::api::share::part::Part;
+use crate::api::share::records::batches;
+use crate::apps::queues::dead_letters::REDRIVE_GROUP;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
@@ -27,13 +27,13 @@ const EXTRA_RECORDS: i64 = 64;
 /// The most bytes that are read for each wanted offset, unless its batch is larger.
 const BYTES_PER_OFFSET: usize = 1_024;
 
-pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
+pub(in crate::api::share) fn first_plan(from: Offset) -> Arc<ReadPlan> {
     let ranges = vec![from..=from.saturating_add(FIRST_OFFSETS - 1)];
     Arc::new(ReadPlan { ranges, inspect_from: from, ..ReadPlan::default() })
 }
 
 /// Notes the room for delayed jobs that a `plan` reports, by which this leader admits further ones.
-pub(super) fn note_room(cx: &Context<'_>, group: &Arc<str>, partition: TopicPartition, plan: &ReadPlan) {
+pub(in crate::api::share) fn note_room(cx: &Context<'_>, group: &Arc<str>, partition: TopicPartition, plan: &ReadPlan) {
     cx.shared.delays.report((partition, Arc::clone(group)), plan.room, cx.now.instant);
 }
 
@@ -81,7 +81,7 @@ impl OfferBuilder<'_> {
 
 impl Offers {
     /// Reads the offsets of `plan` that are `readable`. The offer ends in front of the first one that is not at hand.
-    pub(super) fn follow(
+    pub(in crate::api::share) fn follow(
         &mut self,
         tiers: &mut BothTiers<'_>,
         now: Option<Timestamp>,
@@ -147,7 +147,7 @@ impl Offers {
 
     /// Whether the redrive of another queue has appended `batch` (queues Q17). This group has had the original jobs.
     #[mutation(RedriveToAllGroups => false)]
-    pub(super) fn is_for_other_group(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
+    pub(in crate::api::share) fn is_for_other_group(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
         if !is_redriven(header, batch) {
             return false;
         }
