@@ -56,7 +56,7 @@ pub(crate) fn write(shared: &ServerState, scrape: &Scrape, out: &mut String) {
     text.write(traffic::GROUP_LAG_RECORDS, scrape.lags.iter().filter_map(|(id, lag, _)| Some((&**id, (*lag)?))));
     text.write(traffic::GROUP_LAG_SECONDS, scrape.lags.iter().filter_map(|(id, _, lag)| Some((&**id, (*lag)?))));
     text.write_one(traffic::TRANSACTION_OLDEST_AGE, scrape.oldest_transaction_seconds);
-    let refusals = shared.node.registered.refusals(&shared.node.directory.image());
+    let refusals = shared.node.apps.registered.refusals(&shared.node.directory.image());
     text.write(names::registry::SCHEMA_REFUSALS, refusals.iter().map(|(topic, count)| (&**topic, count)));
     process(shared, text);
     text.write_one(

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_types::Principal;
-use millrace_types::schema::SchemaUse;
+
+use crate::apps::AppCall;
 
 /// The tag of the field that holds the command in a request, and its result in the response.
 pub const COMMAND_TAG: i32 = 10_001;
@@ -20,8 +21,8 @@ pub(crate) const MAX_COMMAND: usize = 4 << 20;
 pub enum ServiceCall {
     /// Runs a command.
     Command(ClientCommand),
-    /// Asks the registry for its objections to these schemas, in the form of [`crate::apps::registered::encode`].
-    Validate(Vec<SchemaUse>),
+    /// Asks the service of an application.
+    App(AppCall),
 }
 
 /// A command of a client.

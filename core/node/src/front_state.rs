@@ -13,10 +13,7 @@ use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
 
-use crate::apps::adoption::ReservedNames;
-use crate::apps::queues::delays::Delays;
-use crate::apps::queues::job_batches::JobBatches;
-use crate::apps::registered::RegisteredSchemas;
+use crate::apps::AppState;
 use crate::connection_state::ParkedSessions;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
@@ -47,8 +44,8 @@ pub struct FrontState {
     pub fetch_sessions: FetchSessions,
     /// The reader of remote records, with its cache.
     pub remote: Reader,
-    /// The schemas that topics with validation take.
-    pub registered: RegisteredSchemas,
+    /// The state of the applications.
+    pub apps: AppState,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
     /// The pools of the group coordinators.
@@ -57,14 +54,8 @@ pub struct FrontState {
     pub(crate) group_configs: Mutex<GroupConfigRoom>,
     /// The pools of the transaction coordinators.
     pub(crate) transaction_pools: TransactionPools,
-    /// The partitions that take no more delayed jobs.
-    pub(crate) delays: Delays,
-    /// The decompressed batches from which workers take their jobs.
-    pub(crate) job_batches: JobBatches,
     /// The share sessions of workers whose connections have ended during a job.
     pub(crate) parked_sessions: ParkedSessions,
-    /// The names of topics that are not created automatically.
-    pub(crate) reserved_names: ReservedNames,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
     pub(crate) process: u64,
     /// The generator of producer ids (KIP-98).
@@ -95,7 +86,7 @@ impl FrontState {
         pools.get(Kind::ShareSessions).sized(settings.max_share_sessions);
         let producer_ids = ProducerIds::new(settings.broker_id);
         pools.get(millrace_pools::Kind::Producers).sized(settings.memory(Share::Producers));
-        pools.get(millrace_pools::Kind::Keys).sized(settings.memory(Share::Keys));
+        let apps = AppState::new(&pools, &settings);
         let config_bytes = directory.image().local().config.group_config_bytes();
         let group_bytes = settings.memory(Share::Groups).saturating_sub(config_bytes);
         let responses = Responses::within(settings.memory(Share::ResponseCache));
@@ -107,14 +98,12 @@ impl FrontState {
             group_pools: GroupPools::new(&pools, group_bytes, settings.memory(Share::Delayed)),
             transaction_pools: TransactionPools::new(&pools, settings.memory(Share::Transactions)),
             group_configs: Mutex::new(GroupConfigRoom::new(config_bytes)),
-            delays: Delays::default(),
-            job_batches: JobBatches::default(),
             parked_sessions: ParkedSessions::default(),
             pools,
             directory,
             settings,
             fetch_sessions,
-            registered: RegisteredSchemas::default(),
+            apps,
             share_sessions: Arc::default(),
             process: seed >> 1,
             producer_ids,
@@ -124,15 +113,14 @@ impl FrontState {
             faults: OnceLock::new(),
             warned,
             connections: AtomicU64::new(0),
-            reserved_names: ReservedNames::default(),
         }
     }
 
-    /// Drops cached responses that no request has used since the last call, and the decompressed batches of queues.
+    /// Drops cached responses that no request has used since the last call, and the caches of the applications.
     /// The host calls it every few seconds.
     pub fn sweep_responses(&self) {
         self.responses.sweep();
-        self.job_batches.clear();
+        self.apps.sweep();
     }
 
     /// Counts a new connection, and returns the number of earlier ones.

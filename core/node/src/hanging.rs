@@ -154,7 +154,7 @@ impl HangingTransactions {
         if inherited.is_none() && !is_overdue {
             return None;
         }
-        let policy = Policy::of_partition(&image, at).filter(|policy| !is_coordinated_elsewhere(*policy, &view))?;
+        let policy = Policy::of_partition(&image, at).filter(|policy| !policy.is_coordinated_elsewhere(&view))?;
         let topic = Arc::clone(&policy.topic().name);
         let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
         for coordinator in 0..coordinators {
@@ -265,12 +265,6 @@ fn remembered(answer: &RoutedAnswer) -> Option<TransactionOutcome> {
         Some(1) => Some(TransactionOutcome::Commit),
         _ => None,
     }
-}
-
-/// Whether the partition's transactions are those of another cluster, which no coordinator here knows (rule E7).
-#[mutation(AbortMirroredTransaction => false)]
-fn is_coordinated_elsewhere(policy: Policy<'_>, view: &PartitionView) -> bool {
-    policy.follows_another_log(view)
 }
 
 fn interval(max_timeout: Duration) -> Duration {

@@ -11,9 +11,9 @@
 //! A topic that belongs to no user counts as a separate owner in the pool `disk`. In the pools `replicas` and
 //! `segments`, all such topics together count as the one owner `Topic:*`.
 //!
-//! A full `replicas` pool does not stop reassignments, the automatic replacement of a lost broker's replicas, mirrors,
-//! or the restore of a cluster. An administrator, a user with ALTER on the cluster, is not bound by the seven eighths,
-//! and can create topics until the whole pool is used.
+//! A full `replicas` pool does not stop reassignments, the automatic replacement of a lost broker's replicas, or the
+//! creation of copies of topics that exist elsewhere or have existed. An administrator, a user with ALTER on the
+//! cluster, is not bound by the seven eighths, and can create topics until the whole pool is used.
 //!
 //! The pool `segments` counts the rolled segments of a topic with `segment.bytes` below 16 MiB, `segment.index.bytes`
 //! below 32 KiB, or `segment.ms`, `remote.segment.ms` or `max.compaction.lag.ms` below 10 minutes. An owner without
@@ -44,6 +44,7 @@ use millrace_types::{Instant, TopicId};
 use parking_lot::Mutex;
 
 use self::forecast::Forecast;
+use crate::apps;
 
 /// The pause between measurements grows with their cost. It is longer while no limit is near and the metadata stay.
 const PAUSE_PER_REPLICA: Duration = Duration::from_micros(50);
@@ -128,7 +129,7 @@ struct Measurement {
     bounded: u64,
     /// The bytes by which those logs can still grow.
     growth: u64,
-    /// The bytes by which those logs exceed it. Queues and stalled uploads can hold retention back without an end.
+    /// The bytes by which those logs exceed it. The tasks of a replica can hold retention back without an end.
     surplus: u64,
     /// The replicas whose settings make their segments small.
     small: BTreeMap<Owner, Vec<Arc<PartitionView>>>,
@@ -236,13 +237,12 @@ impl LogPools {
 
     /// The pool in which the owner of `topic` lacks the room for a usual write.
     pub(crate) fn refusing(&self, image: &Image, topic: &Topic) -> Option<Kind> {
-        let keys = if topic.settings.conditional_bytes.is_some() { 1 << 20 } else { 0 };
         let is_short = |(kind, usual): &(Kind, usize)| {
             let pool = self.pools.get(*kind);
             let room = || pool.account(&image.topic_owner(&topic.name)).room();
             pool.used() > pool.size() / 2 && !topic.internal && room() < (pool.size() / 16).min(*usual)
         };
-        let needs = [(Kind::Disk, 1 << 20), (Kind::Keys, keys), (Kind::Producers, 1 << 10)];
+        let needs = [(Kind::Disk, 1 << 20), apps::need_of_usual_write(topic), (Kind::Producers, 1 << 10)];
         needs.into_iter().find(is_short).map(|(kind, _)| kind)
     }
 

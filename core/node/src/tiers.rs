@@ -1,11 +1,13 @@
 //! The state of tiered storage on this broker, for metrics, the log and the HTTP interface.
 
+pub mod apps;
+
 use std::time::Duration;
 
-use millrace_metadata::config::REMOTE_BACKUP_INTERVAL_MS;
+use millrace_cluster::Directory;
 use millrace_metadata::{Broker, Image};
 use millrace_replica::PartitionView;
-use millrace_tier::{PointStatus, TieringProblem};
+use millrace_tier::TieringProblem;
 use millrace_types::{Instant, TopicPartition};
 
 use crate::front_state::FrontState;
@@ -19,6 +21,11 @@ const READ_FAILURE_TTL: Duration = Duration::from_secs(60);
 /// Whether this broker has work in the store, and is no mere witness.
 pub(crate) fn needs_store(image: &Image) -> bool {
     image.uses_store_here() && image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data)
+}
+
+/// Whether nothing is to be uploaded, and the store is not verified either.
+fn is_idle(directory: &Directory, image: &Image) -> bool {
+    !image.has_uploads() && !directory.store().is_verified()
 }
 
 /// The cause of a remote read that has failed lately.
@@ -95,10 +102,6 @@ pub struct TierTotals {
     pub purge_failure: Option<String>,
     /// The cause of a remote read that has failed lately.
     pub read_failure: Option<String>,
-    /// The reason why backups keep failing, or why the newest restore point is out of date.
-    pub backup_failure: Option<String>,
-    /// The state of the restore points, and the age above which the newest is out of date.
-    pub points: (PointStatus, Duration),
 }
 
 impl TierTotals {
@@ -113,12 +116,9 @@ impl TierTotals {
         }
         all.problem = directory.store().doubt();
         all.purge_failure = directory.store().purge_failure();
-        let interval = Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs());
-        all.points = (directory.store().points(), PointStatus::limit(interval));
-        all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
-        if !image.has_uploads() && !directory.store().is_verified() {
+        if is_idle(directory, &image) {
             // No segment waits. Only the executor, which knows the age of the points, has work that stalls.
-            let purge_failure = if all.points.0.age(now).is_some() { all.problem } else { None };
+            let purge_failure = if directory.store().points().age(now).is_some() { all.problem } else { None };
             return Self { purge_failure, ..Self::default() };
         }
         all.read_failure = read_failure(&front.remote, now);

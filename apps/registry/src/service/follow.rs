@@ -132,7 +132,7 @@ async fn replay(caller: &Caller, worker: Worker<'_>, page: Page) -> Result<usize
     let job = move |registry: &mut Registry| {
         let may_change = registry.is_loading() || !page.records.is_empty();
         let skipped = registry.replay(&page);
-        may_change.then(|| node.registered.forget());
+        may_change.then(|| node.apps.registered.forget());
         skipped
     };
     Ok(worker.run(job).await??)

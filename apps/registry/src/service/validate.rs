@@ -68,12 +68,12 @@ async fn objections(
     worker: Worker<'_>,
     uses: &Arc<[SchemaUse]>,
 ) -> Result<Vec<Option<String>>, Refusal> {
-    let generation = broker.node.registered.generation();
+    let generation = broker.node.apps.registered.generation();
     let asked = Arc::clone(uses);
     let found: Vec<_> =
         worker.ask(move |view: &View| asked.iter().map(|used| view.objection(used)).collect()).await??;
     let confirmed = uses.iter().zip(&found).filter(|(_, objection)| objection.is_none());
-    broker.node.registered.confirm(generation, confirmed.map(|(used, _)| used.clone()));
+    broker.node.apps.registered.confirm(generation, confirmed.map(|(used, _)| used.clone()));
     Ok(found)
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_node::Answer;
+use millrace_node::apps::AppCall;
 use millrace_node::audit::AuditEvent;
 use millrace_node::command::ServiceCall;
 use millrace_node::connection::ConnectionEvent;
@@ -158,7 +159,7 @@ impl Threads for ArbiterHost<'_> {
         let owner = local.connections.owner(id);
         let (result, place) = match call {
             ServiceCall::Command(command) => clients.commands.submit(&owner, command),
-            ServiceCall::Validate(uses) => clients.validations.submit(&owner, uses),
+            ServiceCall::App(AppCall::Validate(uses)) => clients.validations.submit(&owner, uses),
         };
         actix_rt::spawn(async move {
             // Clients retry after this error, so a command survives a full queue and a broker that stops.

@@ -3,6 +3,7 @@
 use metrics::gauge;
 use millrace_node::FrontState;
 use millrace_node::tiers::TierTotals;
+use millrace_node::tiers::apps::BackupState;
 use millrace_types::Instant;
 
 super::rows! {
@@ -33,10 +34,11 @@ super::rows! {
 /// Copies the current figures into the metrics.
 pub fn sample(front: &FrontState, now: Instant) {
     let tiers = TierTotals::of(front, now);
-    let causes = [tiers.problem, tiers.purge_failure, tiers.read_failure, tiers.backup_failure];
+    let backups = BackupState::of(&front.directory, now);
+    let causes = [tiers.problem, tiers.purge_failure, tiers.read_failure, backups.failure];
     for (name, value) in [
-        (POINT_AGE, tiers.points.0.age(now).map_or(0, |age| age.as_secs())),
-        (POINT_LIMIT, tiers.points.1.as_secs()),
+        (POINT_AGE, backups.points.age(now).map_or(0, |age| age.as_secs())),
+        (POINT_LIMIT, backups.max_age.as_secs()),
         (UNEXPLAINED, tiers.unexplained),
         (LOCAL_BYTES, tiers.local_bytes),
         (STALLED, tiers.stalled.len() as u64),

@@ -15,6 +15,7 @@ use millrace_metadata::config::{
 };
 use millrace_node::FrontState;
 use millrace_node::tiers::TierTotals;
+use millrace_node::tiers::apps::BackupState;
 use millrace_replica::PartitionView;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset, TopicPartition};
@@ -151,6 +152,7 @@ impl Report {
     fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
         let directory = &front.directory;
         let tiers = TierTotals::of(front, now);
+        let backups = BackupState::of(&front.directory, now);
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         let mut corrupt: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         let refused = front.logs.outlook().unwrap_or_default().refused;
@@ -194,8 +196,8 @@ impl Report {
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
             purge_failure: tiers.purge_failure,
             read_failure: tiers.read_failure,
-            backup_failure: tiers.backup_failure,
-            point_age: tiers.points.0.age(now).filter(|_| tiers.points.0.exists).map(|age| age.as_secs()),
+            backup_failure: backups.failure,
+            point_age: backups.points.age(now).filter(|_| backups.points.exists).map(|age| age.as_secs()),
             adoption,
             not_ready: None,
             concerns: Vec::new(),

@@ -6,7 +6,7 @@
 //! - With an intact record of the creation, the topic has its own name, and the settings of the last intact record.
 //! - With the name beside the id in a corrupt record, it has that name, which may have a wrong letter. It has no
 //!   retention and no compaction.
-//! - A log whose record keys are those of groups, transactions or schemas becomes that internal topic, with the usual
+//! - A log whose record keys are those of a topic with the cluster's own state becomes that topic, with the usual
 //!   settings.
 //! - Any other log becomes `recovered-ID`, with no retention and no compaction.
 //!
@@ -198,8 +198,7 @@ pub fn recall_tiering(image: &mut Image, id: TopicId, folder: FolderId, has_evic
         return Ok(false);
     }
     let mut overrides = topic.overrides.clone();
-    // A folder may be only for restore points (rule B27), unless records have left the disk.
-    if has_evicted || !image.tiering().backs_up_all {
+    if has_evicted || image.is_folder_proof_of_tiering() {
         overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
     }
     let changes = vec![Change::SetTopicConfig { id, overrides }, set_folder(image, id, folder)];

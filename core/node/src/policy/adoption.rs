@@ -50,6 +50,12 @@ pub(super) fn follows_source(view: &PartitionView) -> bool {
     view.cut().is_none()
 }
 
+/// Whether the partition's transactions are those of the source (rule E7).
+#[mutation(AbortMirroredTransaction => false)]
+pub(super) fn is_coordinated_by_source(view: &PartitionView) -> bool {
+    follows_source(view)
+}
+
 /// An adopted topic has a generation too (rule E4), but no restore. A mirror gets its records from the source.
 pub(super) fn begins_empty(topic: &Topic, is_alone: bool) -> bool {
     topic.is_mirror() || !is_alone

@@ -214,10 +214,14 @@ impl Policy<'_> {
         if self.is_foreign(epoch) { adoption::foreign_end(self.topic, view) } else { Ok(None) }
     }
 
-    /// Whether the log of `view` follows that of another cluster. Consumers may then be ahead of it, and its
-    /// transactions have their coordinators there.
+    /// Whether the log of `view` follows that of another cluster. Consumers may then be ahead of it.
     pub(crate) fn follows_another_log(self, view: &PartitionView) -> bool {
         self.topic.policy.is_adopted && adoption::follows_source(view)
+    }
+
+    /// Whether the transactions in the log of `view` are those of another cluster, which no coordinator here knows.
+    pub(crate) fn is_coordinated_elsewhere(self, view: &PartitionView) -> bool {
+        self.topic.policy.is_adopted && adoption::is_coordinated_by_source(view)
     }
 }
 

@@ -121,7 +121,7 @@ const fn is_delayed(due: Timestamp, now: Now) -> bool {
 /// Refuses a batch for which a coordinator has reported that it lacks the memory.
 fn check_reported_room(client: Client<'_>, partition: TopicPartition, is_delayed: bool) -> Result<(), Refusal> {
     const REMARK: &str = "The refusal also ends 30 s after the group's last fetch.";
-    match client.front.delays.room_in(partition, client.now.instant) {
+    match client.front.apps.delays.room_in(partition, client.now.instant) {
         DelayCapacity::Full => Err(no_room("records", REMARK)),
         DelayCapacity::Scarce if is_delayed => Err(no_room("delayed records", REMARK)),
         DelayCapacity::Scarce | DelayCapacity::Ample => Ok(()),
@@ -146,7 +146,7 @@ fn reserve_room(client: Client<'_>, topic: &Topic, view: &PartitionView, header:
         epoch: view.leader_epoch(),
         inherited: is_delayed(latest, now).then(|| view.log.log_start()),
     };
-    let mut unread = front.delays.unread.lock();
+    let mut unread = front.apps.delays.unread.lock();
     view.needs_delay_room.store(true, Ordering::Relaxed);
     if unread.is_full(view.partition, &topic.settings.queues, now.wall) {
         return Err(no_room("delayed records", "Jobs that no worker has reached count too, so more workers may help."));

@@ -15,7 +15,7 @@ use millrace_types::schema::{Part, SchemaUse};
 use millrace_types::{ErrorCode, Offset, TopicId};
 
 use super::{Client, Refusal};
-use crate::apps::registered;
+use crate::apps::{AppCall, registered};
 use crate::command::ServiceCall;
 
 /// Returns the base offset that `batch` names, and replaces it by the 0 that the check of a batch demands.
@@ -102,7 +102,7 @@ impl<T> Validation<T> {
                 continue;
             };
             let used = SchemaUse { id, part, strategy, topic: Arc::clone(&topic.name) };
-            if !client.front.registered.has(&used) {
+            if !client.front.apps.registered.has(&used) {
                 unconfirmed.push(used);
                 records.push(indexes);
             }
@@ -117,7 +117,7 @@ impl<T> Validation<T> {
             return Some(ValidationStep::Decided(candidate.refused(refusal)));
         }
         self.asking = Some(Box::new(Question { candidate, faults, records }));
-        Some(ValidationStep::Ask(ServiceCall::Validate(unconfirmed)))
+        Some(ValidationStep::Ask(ServiceCall::App(AppCall::Validate(unconfirmed))))
     }
 
     /// Takes the registry's answer. Without one, the other batches fail too, and do not wait for it one by one.
@@ -155,7 +155,7 @@ impl<T> Candidate<T> {
     fn report_refusal(&self, client: Client<'_>, image: &Image, cause: &str) {
         // The topic may have been deleted while the registry was asked.
         let Some(topic) = image.topic_by_id(self.topic) else { return };
-        client.front.registered.count_refusal(&topic.name);
+        client.front.apps.registered.count_refusal(&topic.name);
         let user = client.connection.principal.name();
         let client = &client.connection.origin.client_host;
         tracing::warn!(%client, user, cause, "schema validation refused a batch for topic {}", topic.name);

@@ -42,7 +42,7 @@ impl PendingCreation {
         let image = cx.image();
         let mut missing: Vec<&StrBytes> = distinct(names.iter().filter(|name| image.topic(name).is_none()));
         if !missing.is_empty()
-            && let Some(reserved) = cx.shared.reserved_names.of(&image)
+            && let Some(reserved) = cx.shared.apps.reserved_names.of(&image)
         {
             missing.retain(|name| is_internal(name) || check_topic_name(name).is_ok() && !reserved.matches(name));
         }

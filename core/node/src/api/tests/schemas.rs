@@ -8,7 +8,7 @@ use millrace_replica::ConnectionId;
 use millrace_types::ErrorCode;
 use millrace_types::schema::SchemaId;
 
-use crate::apps::registered;
+use crate::apps::{AppCall, registered};
 use crate::call::Answer;
 use crate::command::ServiceCall;
 use crate::testing::{START_WALL, World, produce};
@@ -35,10 +35,12 @@ fn batch(codec: Codec, ids: &[u8]) -> Bytes {
 
 /// Answers the next question as a registry with the schemas below 10, and returns the ids in it.
 fn answer(world: &mut World) -> Vec<String> {
-    let Some((to, ServiceCall::Validate(uses))) = world.service_calls.pop_front() else { panic!("no question") };
+    let Some((to, ServiceCall::App(AppCall::Validate(uses)))) = world.service_calls.pop_front() else {
+        panic!("no question")
+    };
     let is_known = |id| id < SchemaId::Number(10);
     let objections: Vec<_> = uses.iter().map(|used| (!is_known(used.id)).then(|| format!("no {}", used.id))).collect();
-    let registered = &world.shared.registered;
+    let registered = &world.shared.apps.registered;
     registered.confirm(registered.generation(), uses.iter().filter(|used| is_known(used.id)).cloned());
     world.answer(to, Answer::Routed(RoutedAnswer::Data(registered::encode(&objections))));
     world.run();

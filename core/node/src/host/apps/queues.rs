@@ -29,8 +29,10 @@ impl QueueCalls {
     pub(super) fn ask(&mut self, now: Now, at: TopicPartition, question: Box<QueueQuestion>, host: &mut impl Host) {
         let front = Arc::clone(&host.context().front);
         let Some(view) = front.directory.partition(&at) else { return };
-        let claim = front.delays.unread.lock().claim(&(at, Arc::clone(&question.queue)), now.wall);
-        if claim.is_some() || front.delays.unread.lock().is_full(at, std::slice::from_ref(&question.queue), now.wall) {
+        let claim = front.apps.delays.unread.lock().claim(&(at, Arc::clone(&question.queue)), now.wall);
+        if claim.is_some()
+            || front.apps.delays.unread.lock().is_full(at, std::slice::from_ref(&question.queue), now.wall)
+        {
             // A claim expires, and refused producers wake no leader. So it goes on asking.
             view.needs_delay_room.store(true, Ordering::Relaxed);
         }
@@ -63,7 +65,7 @@ impl QueueCalls {
         let backlog = if let RoutedAnswer::Data(body) = answer { Backlog::decode(body).ok() } else { None };
         let front = Arc::clone(&host.context().front);
         if let Some((backlog, view)) = backlog.zip(front.directory.partition(&at)) {
-            front.delays.unread.lock().answered(&(at, Arc::clone(&question.queue)), &backlog, view.log.log_end());
+            front.apps.delays.unread.lock().answered(&(at, Arc::clone(&question.queue)), &backlog, view.log.log_end());
         }
         let jobs = backlog.map(|Backlog { start, next, between, .. }| UnfinishedJobs { start, next, between });
         host.send(Message::Replica(at, ReplicaEvent::QueueAnswered(question, jobs)));

@@ -34,7 +34,7 @@ pub(in crate::api::share) fn first_plan(from: Offset) -> Arc<ReadPlan> {
 
 /// Notes the room for delayed jobs that a `plan` reports, by which this leader admits further ones.
 pub(in crate::api::share) fn note_room(cx: &Context<'_>, group: &Arc<str>, partition: TopicPartition, plan: &ReadPlan) {
-    cx.shared.delays.report((partition, Arc::clone(group)), plan.room, cx.now.instant);
+    cx.shared.apps.delays.report((partition, Arc::clone(group)), plan.room, cx.now.instant);
 }
 
 /// The likely size of so many `records` from the offset `from` on, with a margin. A read verifies all that it returns,

@@ -38,7 +38,7 @@ impl BatchReader<'_> {
         }
         let front = self.front;
         let payer = || Some(front.pools.get(Kind::Delayed).account(&self.client?.owner(&front.directory.image())));
-        front.job_batches.records(self.partition, header, batch, limit, payer)
+        front.apps.job_batches.records(self.partition, header, batch, limit, payer)
     }
 
     /// Returns `batch` with only its `acquired` records and without compression, if that pays. It has the form that
