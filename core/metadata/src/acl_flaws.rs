@@ -14,8 +14,7 @@
 //! - A DENY for a super user: a warning.
 //!
 //! Warnings about ineffective ACLs appear in the output of `millrace acl add`, the console, the HTTP response and the
-//! broker's log. `millrace acl list` also shows them for ACLs that were restored from a backup or copied from a Kafka
-//! cluster.
+//! broker's log. `millrace acl list` also shows them for all stored ACLs, however they have reached the cluster.
 
 use millrace_types::Principal;
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};

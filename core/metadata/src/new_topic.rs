@@ -1,4 +1,4 @@
-//! The request for one topic, which commands and undos carry.
+//! The request for one topic, which commands and stored records carry.
 
 use millrace_types::BrokerId;
 use serde::{Deserialize, Serialize};

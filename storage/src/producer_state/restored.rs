@@ -1,6 +1,6 @@
 //! Forgets the producers of restored records (rule B21).
 //!
-//! After an undo those producers may still run, with later sequences or again from 0. Their restored state would refuse
+//! After a restore those producers may still run, with later sequences or again from 0. Their restored state would refuse
 //! such batches, or take them for duplicates. Only an open transaction is kept, until its marker follows.
 
 use bytes::Bytes;

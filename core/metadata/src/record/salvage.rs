@@ -4,8 +4,8 @@
 //!
 //! - It also applies the intact entries after the lost one, except those that contradict its state.
 //! - It turns retention and compaction off in the users' topics, since a lost entry may have changed their settings.
-//! - It raises its metadata epoch to a number that it derives from the time. Restore points are ordered by that epoch,
-//!   so new ones must lie above the epochs of the lost entries.
+//! - It raises its metadata epoch to a number that it derives from the time. Contents of the remote store are ordered
+//!   by that epoch, so new ones must lie above the epochs of the lost entries.
 //! - It avoids the start numbers that it may have used, since producer ids contain them and must not repeat. It
 //!   continues after the last start that the WAL or `origin.json` records. If the WAL is rebuilt too, it skips at least
 //!   2,048 further numbers for the starts that may be lost.
@@ -101,8 +101,8 @@ pub fn skip_own_numbers(image: &mut Image, noted: u64) {
     }
 }
 
-/// Raises the epoch above those of the lost entries, since backups and restore points are ordered by it. The time and the
-/// broker's `incarnation` keep that order even if the last leap is lost too.
+/// Raises the epoch above those of the lost entries, since contents of the remote store are ordered by it. The time and
+/// the broker's `incarnation` keep that order even if the last leap is lost too.
 pub fn skip_epochs(image: &mut Image, now: Timestamp, incarnation: Incarnation) {
     const YEAR_2026: Timestamp = 1_767_225_600_000;
     /// This leaves a tenth of the generation's epochs.

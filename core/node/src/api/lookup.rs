@@ -14,7 +14,7 @@ pub(super) fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Topi
     image.topic(name).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// Returns the topic with this public id (adoption E5).
+/// Returns the topic that clients know by this id: see [`Topic::public_id`].
 pub(super) fn topic_by_id(image: &Image, id: Uuid) -> Result<&Topic, ErrorCode> {
     image.topic_by_public_id(TopicId(id)).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicId)
 }

@@ -18,7 +18,7 @@
 //!   its own id (4 bytes) in the tagged field 10,006, which makes Millrace's client avoid the named broker.
 //! - It has a wrong clock. Brokers in none of the other states put the id of the broker with the wrong clock into field
 //!   10,006, since a cloud store may refuse that broker's signatures. Once an upgrade from 0.1.3 is finalized, another
-//!   broker does the backups, undos, purges and adoption.
+//!   broker becomes the executor, which does the purges and the applications' work for the cluster.
 //! - It is *isolated*: it has been without a majority of the acceptors for 4 s. It puts its own id into field 10,006.
 //!   If a peer has fallen silent without closing its connections, that peer may still have a majority. The broker then
 //!   names that peer as the controller, and disconnects all clients once.
@@ -32,7 +32,7 @@
 //!
 //! An isolated broker cannot know whether its peers run, so its Metadata responses still describe the topics that it
 //! knows. If a broker is stuck, other brokers take over its work for the whole cluster: changes of the acceptors,
-//! operations, backups, purges and adoption.
+//! operations, purges and the work of the applications.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Finds the batches that follow an unacknowledged one.
 //!
-//! A partition accepts any sequence from a producer that it does not know, as after its creation or an undo. If one
+//! A partition accepts any sequence from a producer that it does not know, because it is new or was forgotten. If one
 //! batch were refused and the next pipelined one appended, librdkafka would report both as delivered. So the connection
 //! marks the next one, and the log takes it only as the continuation of a sequence that it knows.
 //!

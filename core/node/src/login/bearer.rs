@@ -24,10 +24,6 @@
 //! If the keys in the JWKS have no ids, a token signed by a new key cannot be told from a forgery. The broker refuses
 //! such a token at once, and also reads the JWKS again.
 //!
-//! The broker writes the dead letters of a queue with the permissions of the user who configured them. For that, it
-//! stores the user's name and the groups that the user's token listed at that time. Later tokens do not update the
-//! stored groups.
-//!
 //! With `connections.max.reauth.ms`, the Java client, librdkafka since 2.2 and Millrace's Rust client log in again by
 //! themselves. Older clients are disconnected.
 

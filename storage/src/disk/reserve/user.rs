@@ -25,7 +25,7 @@ pub(super) enum User {
     /// The new segment of a swap, by which compaction and a deletion inside a segment free the old one. Also the
     /// copies of the files that a start or `millrace repair` replaces.
     Swap,
-    /// The manifests and backups of a store in the data directory, which precede its deletions.
+    /// The files that a store in the data directory writes before its deletions, such as manifests.
     Store,
 }
 

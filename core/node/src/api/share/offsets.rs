@@ -51,7 +51,7 @@ pub(in crate::api) fn read(answer: Answered) -> Offsets {
     }
 }
 
-/// Replaces the coordinator's topic ids by those that clients know (adoption E5).
+/// Replaces the coordinator's topic ids by those that clients know: see [`millrace_metadata::Topic::public_id`].
 pub(in crate::api) fn with_public_ids(image: &Image, mut result: Offsets) -> Offsets {
     for id in result.iter_mut().flatten().filter_map(|topic| topic.id.as_mut()) {
         *id = image.topic_by_id(*id).map_or(*id, |topic| topic.public_id());

@@ -36,7 +36,7 @@ impl Connection {
         self.state.throttle.is_muted()
     }
 
-    /// Whether the client is a worker that holds jobs of a queue. It may be silent for hours, and may drop its
+    /// Whether one of the client's share sessions runs jobs. Such a client may be silent for hours, and may drop its
     /// acknowledgements if the connection is closed as idle.
     #[must_use]
     pub fn runs_jobs(&self, now: Instant) -> bool {

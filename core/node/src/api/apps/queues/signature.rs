@@ -1,4 +1,7 @@
 //! Notes in the settings of a queue who has configured its dead letters. They are written with that user's permissions.
+//!
+//! The note has the user's name, and the groups that the user's token listed at that time. Later tokens do not update
+//! the stored groups.
 
 use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER};
 use millrace_metadata::membership::Feature;
