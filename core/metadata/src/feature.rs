@@ -134,6 +134,8 @@ features! {
     CarriedTransactions = 4,
     /// The metadata holds the ranges of the ids that schemas have had.
     SchemaIdRanges = 4,
+    /// Another broker takes over the work of an executor whose clock is wrong.
+    ClockVerdicts = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -32,7 +32,8 @@ pub fn executor(directory: &Directory) -> Option<BrokerId> {
     let image = directory.image();
     let reachable = image.data_brokers().filter(|broker| directory.is_reachable(broker.id));
     // Brokers of 0.1.3 know no verdicts, and would not take the work over.
-    let wrong_clock = if image.membership().supports(Feature::Undo) { directory.vitals().wrong_clock() } else { None };
+    let wrong_clock =
+        if image.membership().supports(Feature::ClockVerdicts) { directory.vitals().wrong_clock() } else { None };
     let stuck = directory.vitals().stuck();
     let first = reachable.min_by_key(|broker| (stuck == Some(broker.id), wrong_clock == Some(broker.id)));
     first.map(|broker| broker.id)
