@@ -130,8 +130,8 @@ impl Origin {
 
 /// Whether the newest file of the write-ahead log was born after its last write, as a copy that keeps the times is.
 ///
-/// This finds a copied directory of a release that noted no origin, and `rsync` into the old directory, which replaces only the
-/// files that have changed.
+/// This finds a copied directory of a release that noted no origin, and `rsync` into the old directory, which replaces
+/// only the files that have changed.
 fn has_copied_journal(root: &Path) -> bool {
     let files = fs::read_dir(root.join(names::WAL_DIR)).into_iter().flatten().flatten();
     let times = files.filter_map(|file| {

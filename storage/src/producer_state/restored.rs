@@ -1,7 +1,7 @@
 //! Forgets the producers of restored records (rule B21).
 //!
-//! After a restore those producers may still run, with later sequences or again from 0. Their restored state would refuse
-//! such batches, or take them for duplicates. Only an open transaction is kept, until its marker follows.
+//! After a restore those producers may still run, with later sequences or again from 0. Their restored state would
+//! refuse such batches, or take them for duplicates. Only an open transaction is kept, until its marker follows.
 
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;

@@ -61,7 +61,8 @@ pub(crate) struct PublishedLog {
     pub(crate) is_short_of_segments: AtomicBool,
     /// When the producers were lost, and [`crate::Log::lost_producers_until`].
     pub(crate) lost_producers: OnceLock<(Timestamp, Instant)>,
-    /// The result of the latest replay for an upload. Each further upload would otherwise replay the same batches again.
+    /// The result of the latest replay for an upload. Each further upload would otherwise replay the same batches
+    /// again.
     pub(crate) replayed: Mutex<Option<ReplayedSnapshot>>,
 }
 

@@ -21,7 +21,7 @@ impl Image {
             || self.unsorted_topics().any(|topic| topic.is_tiered() || (is_restored(topic) && is_numbered(topic)))
     }
 
-    /// Whether a topic that has a folder must be tiered. Otherwise the folder may be only for restore points (rule B27).
+    /// Whether every topic with a folder is tiered. Otherwise a folder may be only for restore points (rule B27).
     pub(crate) fn is_folder_proof_of_tiering(&self) -> bool {
         !self.tiering().backs_up_all
     }

@@ -107,8 +107,8 @@ impl Offers {
         }
     }
 
-    /// Adds the partition's offer to `exchange`, if it has records at the group's position. In a scheduled topic,
-    /// `now` is the time of the wall clock.
+    /// Adds the partition's offer to `exchange`, if it has records at the group's position. If they have due
+    /// times, `now` is the time of the wall clock.
     pub(super) fn add(
         &mut self,
         mut tiers: BothTiers<'_>,

@@ -205,7 +205,7 @@ pub(super) fn to_coordinator(group: &Arc<str>, call: &ShareCall) -> Call {
 }
 
 /// Ends the share sessions of a closed connection, and releases the records that their members hold. If such a call is
-/// lost, the records are released when their locks expire. A worker of a queue keeps its jobs and its session.
+/// lost, the records are released when their locks expire. A session that is parked keeps its records.
 pub(crate) fn close_share_sessions(shared: &FrontState, connection: &mut ConnectionState, out: &mut Outbox) {
     for (key, session) in std::mem::take(&mut connection.share_sessions) {
         // The locks of a holder belong to no connection, and it never resumes its session.
