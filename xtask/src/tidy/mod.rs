@@ -1,6 +1,7 @@
 //! Style checks for the sources. Each check is one file with its tests; `xtask/waivers.txt` lists the exceptions.
 
 mod actors;
+mod applications;
 mod banned;
 mod blob;
 mod changelog;
@@ -97,6 +98,7 @@ fn violations(project: &Project) -> Vec<Violation> {
         found.extend(unsafe_code::check(source));
     }
     found.extend(actors::check(project));
+    found.extend(applications::check(project));
     found.extend(dependencies::check(project));
     found.extend(clippy_config::check(project));
     found.extend(cycles::check(project));
