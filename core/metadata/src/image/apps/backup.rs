@@ -2,7 +2,7 @@
 
 use crate::config::{CONDITIONAL_APPEND_ENABLE, REMOTE_BACKUP_ALL_ENABLE};
 use crate::image::Image;
-use crate::name::SCHEMAS;
+use crate::name::apps::SCHEMAS;
 use crate::topic::Topic;
 
 /// Whether the topic gives tokens or ids. If it was restored, these rely on its folder.
@@ -19,6 +19,11 @@ impl Image {
     pub(crate) fn wants_uploads(&self) -> bool {
         self.layers().get(REMOTE_BACKUP_ALL_ENABLE)
             || self.unsorted_topics().any(|topic| topic.is_tiered() || (is_restored(topic) && is_numbered(topic)))
+    }
+
+    /// Whether every topic with a folder is tiered. Otherwise a folder may be only for restore points (rule B27).
+    pub(crate) fn is_folder_proof_of_tiering(&self) -> bool {
+        !self.tiering().backs_up_all
     }
 
     /// A topic whose uploads cannot end without a loss.

@@ -11,8 +11,8 @@ use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
 use millrace_types::{ErrorCode, Instant, Now, Offset, Timestamp};
 
+use super::apps::planned::first_plan;
 use super::part::Part;
-use super::planned::first_plan;
 use super::records::batches;
 use crate::aborted::AbortedBatches;
 use crate::remote::{BothTiers, RemoteReadError};
@@ -107,8 +107,8 @@ impl Offers {
         }
     }
 
-    /// Adds the partition's offer to `exchange`, if it has records at the group's position. In a scheduled topic,
-    /// `now` is the time of the wall clock.
+    /// Adds the partition's offer to `exchange`, if it has records at the group's position. If they have due
+    /// times, `now` is the time of the wall clock.
     pub(super) fn add(
         &mut self,
         mut tiers: BothTiers<'_>,

@@ -1,4 +1,7 @@
 //! Notes in the settings of a queue who has configured its dead letters. They are written with that user's permissions.
+//!
+//! The note has the user's name, and the groups that the user's token listed at that time. Later tokens do not update
+//! the stored groups.
 
 use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER};
 use millrace_metadata::membership::Feature;
@@ -6,7 +9,7 @@ use millrace_metadata::{ConfigOperation, ConfigOperationKind, ConfigResource, It
 use millrace_types::ErrorCode;
 
 use crate::api::Context;
-use crate::dead_letters::NO_GROUPS;
+use crate::apps::queues::dead_letters::NO_GROUPS;
 
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
