@@ -159,7 +159,7 @@ impl Options {
         self.share.iter_mut().for_each(|own| own.workers = own.workers.min(2));
         if let Some(own) = &mut self.security {
             own.change_ms = 600;
-            own.lifetime_ms = 4 * own.lifetime_ms;
+            own.lifetime_ms *= 4;
         }
     }
 
