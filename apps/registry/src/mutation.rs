@@ -8,6 +8,8 @@ pub enum Mutation {
     ListFromOldState,
     /// The leader appends a change behind records that its plan has not seen.
     AppendBehindUnseenChange,
+    /// A broker takes the end of the log from a leader that may have a successor.
+    TrustDeposedLeader,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -18,7 +18,7 @@ use millrace_services::caller::Caller;
 
 use super::log::{Fetched, Log};
 use super::refusal::Refusal;
-use super::worker::{Round, Worker};
+use super::worker::{Certainty, Round, Worker};
 use super::{id_ranges, memory, pages};
 
 /// The time between two rounds that no request has asked for.
@@ -49,7 +49,7 @@ async fn follow(broker: &Caller) {
     let mut had_failed = false;
     loop {
         if let Some(worker) = Worker::of(broker).filter(|_| Log::exists(broker)) {
-            let outcome = catch_up(broker, worker).await;
+            let outcome = take_round(broker, worker, Certainty::LeadersWord).await;
             if let (Err(cause), false) = (&outcome, had_failed) {
                 tracing::warn!(%cause, "the schema registry cannot read its topic");
             }
@@ -62,22 +62,33 @@ async fn follow(broker: &Caller) {
 
 /// Returns when the core has all records that were committed before the call. Concurrent calls share a round.
 pub(super) async fn catch_up(caller: &Caller, worker: Worker<'_>) -> Result<(), Refusal> {
+    take_round(caller, worker, Certainty::Confirmed).await
+}
+
+async fn take_round(caller: &Caller, worker: Worker<'_>, certainty: Certainty) -> Result<(), Refusal> {
     let begun_before = worker.state.rounds.load(Ordering::Acquire);
     let mut round = worker.state.round.lock().await;
-    if round.number <= begun_before {
+    let is_too_weak = round.failure.is_none() && round.certainty < certainty;
+    if round.number <= begun_before || is_too_weak {
         let number = worker.state.rounds.fetch_add(1, Ordering::AcqRel) + 1;
-        let outcome =
-            RetryBudget::new(caller, TIMEOUT).read(async || read_to_end(caller, worker, &mut round).await).await;
+        let read = async || read_to_end(caller, worker, &mut round, certainty).await;
+        let outcome = RetryBudget::new(caller, TIMEOUT).read(read).await;
         if outcome.as_ref().is_err_and(Refusal::is_unavailable) {
             worker.run(|registry| registry.is_loading().then(|| registry.reload())).await?;
         }
         round.number = number;
+        round.certainty = certainty;
         round.failure = outcome.err();
     }
     round.failure.clone().map_or(Ok(()), Err)
 }
 
-async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> Result<(), Refusal> {
+async fn read_to_end(
+    caller: &Caller,
+    worker: Worker<'_>,
+    round: &mut Round,
+    certainty: Certainty,
+) -> Result<(), Refusal> {
     let log = Log::find(caller).await?;
     if round.source.is_some_and(|(topic, _)| log.as_ref().is_none_or(|log| log.topic != topic)) {
         if log.as_ref().is_some_and(|log| log.is_mirror) {
@@ -95,6 +106,9 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
     };
     let source = Some((log.topic, log.leader.epoch));
     let end = log.offset(LATEST).await?;
+    if certainty == Certainty::Confirmed {
+        log.confirm_leader().await?;
+    }
     loop {
         let (from, is_loading) = worker.run(|registry| (registry.position(), registry.is_loading())).await?;
         // After a loss of committed records, a new leader's log may end at the same offset with other records.

@@ -10,8 +10,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_host::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_metadata::config::FLUSH_MESSAGES;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, Codec};
@@ -19,6 +21,7 @@ use millrace_schemas::registry::{Code, Position, Record};
 use millrace_services::caller::Caller;
 use millrace_services::caller_client::CallerClient;
 use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
+use millrace_tier::point::{PointAnswer, PointCall};
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::pages::PAGE_BYTES;
@@ -26,6 +29,9 @@ use super::refusal::Refusal;
 
 /// How long an append waits for its commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a read waits for the confirmation of the leader. The next attempt may find its successor.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partition and its leader, as this broker knows them now.
 pub(super) struct Log {
@@ -124,6 +130,25 @@ impl Log {
             .remove(0)
             .map_err(|failure| self.unread(failure))?
             .0)
+    }
+
+    /// Fails unless a majority confirms that the leader has no successor. A leader that was stalled or cut off would
+    /// otherwise name an end below the changes that its successor has acknowledged.
+    #[mutation(TrustDeposedLeader => Ok(()))]
+    pub(super) async fn confirm_leader(&self) -> Result<(), Refusal> {
+        // The leader of an earlier release does not know this call.
+        if !self.broker.host.image().membership().supports(Feature::RestorePoints) {
+            return Ok(());
+        }
+        let call = RoutedCall::Point(TopicPartition::new(self.topic, 0), PointCall::Measure.encode());
+        let answer = match self.broker.host.within(CONFIRM_TIMEOUT, self.broker.host.call(call)).await {
+            Some(RoutedAnswer::Data(body)) => PointAnswer::decode(&body),
+            _ => None,
+        };
+        match answer {
+            Some(PointAnswer::Measured(extent)) if extent.epoch == self.leader.epoch => Ok(()),
+            _ => Err(Refusal::unavailable("no majority has confirmed its leader")),
+        }
     }
 
     pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {

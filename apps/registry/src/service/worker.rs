@@ -39,9 +39,20 @@ pub(super) struct State {
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) number: u64,
+    pub(super) certainty: Certainty,
     pub(super) failure: Option<Refusal>,
     /// The topic that the core has read, and the epoch of the leader that has last confirmed the core's position.
     pub(super) source: Option<(TopicId, LeaderEpoch)>,
+}
+
+/// How sure a round is that it has read to the end.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Certainty {
+    /// The leader has named the end. That is enough while no request waits, and sends nothing to the followers.
+    #[default]
+    LeadersWord,
+    /// A majority has also confirmed the leader.
+    Confirmed,
 }
 
 /// The way to the registry of this broker.

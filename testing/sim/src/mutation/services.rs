@@ -4,5 +4,8 @@ use millrace_app_registry::mutation::Mutation as Registry;
 
 use super::Catcher::{self, Simulator};
 
-pub(super) const REGISTRY: &[(Registry, Catcher)] =
-    &[(Registry::ListFromOldState, Simulator), (Registry::AppendBehindUnseenChange, Simulator)];
+pub(super) const REGISTRY: &[(Registry, Catcher)] = &[
+    (Registry::ListFromOldState, Simulator),
+    (Registry::AppendBehindUnseenChange, Simulator),
+    (Registry::TrustDeposedLeader, Simulator),
+];
