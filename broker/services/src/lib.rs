@@ -8,8 +8,8 @@
 //! the crates above this one are optimized for size, not for speed.
 //!
 //! Services read the metadata and the replicas from `FrontState`, the state that the broker's request handlers share.
-//! The real broker implements that host in `broker/http/src/host.rs`, and tests use a fake. The simulator does not run the
-//! services.
+//! The real broker implements their host in `broker/http/src/host.rs`, and the simulator in
+//! `testing/sim/src/world/services/host.rs`. Unit tests use a fake.
 //!
 //! - A service reaches the state that it keeps between requests through `Caller::state`.
 //! - Fetches, produces and offset lookups go through `core/host/`, which also decides when each retry happens.

@@ -4,7 +4,7 @@
 //! or a *question*: an internal request for one of the handlers that `broker/services/src/background.rs` collects. It names the
 //! user on whose behalf it is made. The receiver applies its own ACLs to that user, within the limits of its trust. It
 //! serves these calls even if its own HTTP port, `admin.listener`, is off. Tasks in `broker/server/src/calls/` make
-//! these calls, so the simulator does not run them.
+//! these calls.
 //!
 //! The default timeout of a call to another broker is 2 s for a Kafka request that only describes something for a user,
 //! and 10 s otherwise. Without a session with that broker, a call fails at once. A caller that stops waiting cancels

@@ -233,7 +233,7 @@ impl Options {
             Profile::Carry => options.draw_carry(rng, kinds),
             Profile::Degraded => options.draw_degraded(rng),
             Profile::Noise => options.draw_noise(rng),
-            Profile::Services => options.draw_services(rng),
+            Profile::Services => options.draw_services(rng, kinds),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
         options.fail_in_passing(rng.clone());

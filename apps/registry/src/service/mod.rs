@@ -21,7 +21,9 @@ mod write;
 
 pub(crate) use follow::run;
 pub use query::{ResponseFormat, admit, answer, strategy_key};
-pub(crate) use records::{RecordSchemas, decoding, encoding, without_strategy};
+pub(crate) use records::RecordSchemas;
+#[cfg(feature = "interface")]
+pub(crate) use records::{decoding, encoding, without_strategy};
 pub use refusal::Refusal;
 pub use validate::serve_validations;
 pub use write::change;

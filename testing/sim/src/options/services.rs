@@ -8,7 +8,7 @@
 
 use millrace_support::SeededRng;
 
-use super::Options;
+use super::{Kinds, Options};
 
 /// The options of a run with users of the services.
 #[derive(Debug, Clone, Copy)]
@@ -22,12 +22,16 @@ pub struct ServicesOptions {
 }
 
 impl Options {
-    pub(super) fn draw_services(&mut self, rng: &mut SeededRng) {
+    pub(super) fn draw_services(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         self.cluster.corrupt_machine = None;
         self.cluster.replaced = None;
         self.faults.corruption_percent = 0;
         self.faults.replace_ms = 0;
         self.cluster.churned_clients = false;
+        // A leader that returns from a pause has a successor, and does not know it yet.
+        if kinds == Kinds::All && rng.chance(40) {
+            self.faults.pause_ms = 500;
+        }
         // One topic with one group is enough for the health and the lag.
         self.topics.truncate(1);
         self.clients = [1, 0, 1, 1];

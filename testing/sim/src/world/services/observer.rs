@@ -1,13 +1,15 @@
 //! An operator who asks any broker for the health, explanations and the lag of the groups.
 //!
-//! - `observed`: each such request ends within [`LIMIT`], and the health is not "healthy" while a broker is down.
-//! - After the faults, the health returns to "healthy".
+//! - `observed`: each such request ends within [`LIMIT`]. The health is not "healthy" while a broker is down, once its
+//!   session has ended. Until then, a survey from the last second may be reused.
+//! - After the faults, the health names no failure. Moves of the administrator may have left a bad spread over racks.
 
 use millrace_services::caller::Caller;
 use millrace_services::error::ServiceError;
-use millrace_services::verdict::{Status, Verdict};
+use millrace_services::verdict::{Cause, Status, Verdict};
 use millrace_services::{explain, groups, verdict};
 use millrace_support::SeededRng;
+use millrace_types::BrokerId;
 
 use super::{request, within};
 use crate::queue::Micros;
@@ -30,7 +32,8 @@ pub(super) async fn run(handle: Handle, mut rng: SeededRng) {
         }
         handle.pause(GAP).await;
     }
-    while health(&handle).await != Some(Status::Healthy) {
+    let is_harmless = |cause: &Cause| cause.status == Status::Healthy || cause.kind == "rack-spread";
+    while !health(&handle).await.is_some_and(|causes| causes.iter().all(is_harmless)) {
         handle.pause(GAP).await;
     }
 }
@@ -46,23 +49,28 @@ async fn ask<T: 'static>(
     outcome?.ok()
 }
 
-/// The machines without a process, each with the number of all starts so far.
-fn stopped(world: &mut World) -> Vec<(usize, u64)> {
-    let machines = world.brokers.iter().enumerate();
-    machines.filter(|(_, machine)| machine.process.is_none()).map(|(at, _)| (at, world.starts)).collect()
+/// The brokers without a process, each with the number of all starts so far.
+fn stopped(world: &mut World) -> Vec<(BrokerId, u64)> {
+    let machines = world.brokers.iter().filter(|machine| machine.process.is_none());
+    machines.map(|machine| (machine.broker, world.starts)).collect()
 }
 
-async fn health(handle: &Handle) -> Option<Status> {
+async fn health(handle: &Handle) -> Option<Vec<Cause>> {
     let stopped_before = handle.with(stopped).await;
-    let Verdict { status, causes, .. } = ask(handle, async |caller| verdict::judge(&caller).await).await?;
+    let judge = async |caller: Caller| {
+        let sessions = caller.host.sessions();
+        Ok((sessions, verdict::judge(&caller).await?))
+    };
+    let (sessions, Verdict { status, causes, .. }) = ask(handle, judge).await?;
+    let summaries: Vec<String> = causes.iter().map(|cause| cause.summary.clone()).collect();
     handle.act(move |world| {
-        let summaries: Vec<&str> = causes.iter().map(|cause| cause.summary.as_str()).collect();
         world.trace.line(world.micros(), format_args!("health: {status:?} {summaries:?}"));
-        let stayed_down = stopped(world).into_iter().find(|machine| stopped_before.contains(machine));
-        if let (Status::Healthy, Some((at, _))) = (status, stayed_down) {
-            let text = format!("the cluster is called healthy while broker {} is down", world.brokers[at].broker);
-            world.history.violated("observed", text);
+        for (broker, starts) in stopped(world) {
+            let was_known = stopped_before.contains(&(broker, starts)) && sessions.contains(&(broker, None));
+            if was_known && status == Status::Healthy {
+                world.history.violated("observed", format!("the cluster is called healthy without broker {broker}"));
+            }
         }
     });
-    Some(status)
+    Some(causes)
 }
