@@ -7,13 +7,11 @@ use clap::Args;
 
 use crate::ci::{self, step};
 use crate::crates::{Crate, Crates, names};
+use crate::git;
 use crate::programs::{Job, Programs, all_passed, run_all};
-use crate::{git, seeds};
 
 /// The tests of real processes that follow every change of the broker: one broker, kills, a cluster and HTTP.
 const PROCESSES: &[&str] = &["serve::", "kill_while_producing::", "witness::", "admin_http::"];
-/// The number of seeds of each kind that follow every change of the simulated code.
-const SEEDS: u64 = 2;
 
 /// The options of `test`.
 #[derive(Debug, Args)]
@@ -84,9 +82,8 @@ fn jobs(
     if affected.contains(broker) && !tested.contains(broker) {
         jobs.push(programs.test("broker", "processes")?.selected(PROCESSES)?);
     }
-    if affected.contains(sim) {
-        let simulator = programs.binary("millrace-sim")?;
-        jobs.extend(seeds::KINDS.iter().map(|kind| Job::new(&simulator, &format!("{} --seeds {SEEDS}", kind.option))));
+    if affected.contains(sim) && !tested.contains(sim) {
+        jobs.push(programs.test("sim", "seeds")?.job(&[]));
     }
     Ok(jobs)
 }

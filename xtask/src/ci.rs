@@ -29,8 +29,8 @@ const WITHOUT_CLIENT: &[&str] = &["--prune", "millrace-client", "--prune", "mill
 /// Runtimes, actor frameworks, sockets and random sources.
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
-/// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace` and the fresh seeds, for a caller
-/// that runs them separately.
+/// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace`, the sweeps and the fresh seeds,
+/// for a caller that runs them separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     let clean_commit = || git::head(root).ok().filter(|_| git::is_clean(root, &["."]) == Ok(true));
     let start = Instant::now();
@@ -54,11 +54,15 @@ fn checks(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("the log without applications", || without_applications(root))?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {
-        step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[]))?;
+        step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[("MILLRACE_ALL_SEEDS", "1")]))?;
     }
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
-    if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root, None)) }
+    if !skip_tests {
+        step("sweeps", || seeds::sweeps(root))?;
+        step("fresh seeds", || seeds::few(root, None))?;
+    }
+    Ok(())
 }
 
 /// Runs the checks that need no compiler.

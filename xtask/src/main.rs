@@ -43,7 +43,7 @@ struct Arguments {
 enum Command {
     /// Run all checks that a commit must pass, and stop at the first fault.
     Ci {
-        /// Skip `cargo test --workspace` and the fresh seeds, for a caller that runs them separately.
+        /// Skip `cargo test --workspace`, the sweeps and the fresh seeds, for a caller that runs them separately.
         #[arg(long)]
         skip_tests: bool,
     },
@@ -57,6 +57,8 @@ enum Command {
     Acceptance(stages::Options<stages::Acceptance>),
     /// Say whether this commit can be released, or what is missing. Runs only the pins of failures, and cargo-deny.
     ReleaseCheck(release::Options),
+    /// Run the sweeps of the simulator and its newest stored seeds, in the profile `sim`. `ci` includes this.
+    Sweeps,
     /// Simulate a few hundred seeds that depend on the commit. `ci` includes this.
     FreshSeeds {
         /// Run this many seeds of each kind instead.
@@ -97,6 +99,7 @@ fn main() -> ExitCode {
         Command::Candidate(options) => stages::run(&root, &options),
         Command::Acceptance(options) => stages::run(&root, &options),
         Command::ReleaseCheck(options) => release::run(&root, &options),
+        Command::Sweeps => seeds::sweeps(&root),
         Command::FreshSeeds { seeds } => seeds::few(&root, seeds),
         Command::Tidy => tidy::run(&root),
         Command::Lint => ci::lint(&root),

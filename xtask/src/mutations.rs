@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::programs::{Job, Programs, run_all};
+use crate::programs::{CLUSTERS, Job, Programs, SIMULATOR, run_all};
 
 /// The components with mutations: the folder of its crate, and the file with the crate's `enum Mutation`.
 const RULES: &[(&str, &str)] = &[
@@ -40,6 +40,7 @@ const FINDERS: &[(&str, &str, &[&str])] = &[
     ("mirror", "millrace_mirror", &[]),
     ("tier", "millrace_tier", &[]),
     ("backup", "millrace_backup", &[]),
+    ("registry", "millrace_app_registry", &[]),
     ("sim", "seeds", &["broken_rules_of_restores", "a_long_stall_loses", "--include-ignored"]),
 ];
 
@@ -48,7 +49,7 @@ const NOTICED: &str = "noticed ";
 
 /// Runs the mutation tests and prints a row for each mutation. Fails if a mutation is not caught by any test.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
-    run_with(root, &Programs::build(root)?)
+    run_with(root, &Programs::for_sweeps(root, &[SIMULATOR, CLUSTERS])?)
 }
 
 /// Like [`run`], with programs that are built.

@@ -17,6 +17,13 @@ use crate::crates::Crate;
 /// add almost nothing to a build with `--lib`.
 const ALL_FEATURES: &[&str] = &["-p", "xtask", "-p", "millrace-bench", "-p", "millrace-mutation"];
 
+/// The simulator's binary and its sweeps.
+pub(crate) const SIMULATOR: &[&str] = &["-p", "millrace-sim", "--test", "seeds"];
+/// The seeded clusters of the consensus and of the metadata log.
+pub(crate) const CLUSTERS: &[&str] = &["-p", "millrace-raft", "-p", "millrace-metadata", "--test", "cluster"];
+/// The unit tests among which a search runs thousands of seeds.
+pub(crate) const SEEDED_UNITS: &[&str] = &["-p", "millrace-replica", "-p", "millrace-cluster", "--lib"];
+
 /// A test program or a binary.
 #[derive(Debug)]
 pub(crate) struct Program {
@@ -43,6 +50,22 @@ impl Programs {
     /// Builds the programs, unless they are up to date.
     pub(crate) fn build(root: &Path) -> Result<Self, String> {
         Self::built_by(root, &["test", "--workspace", "--no-run"], &[])
+    }
+
+    /// Like [`Self::build`], but each of `swept` replaces some programs by those of [`Self::optimized`].
+    pub(crate) fn for_sweeps(root: &Path, swept: &[&[&str]]) -> Result<Self, String> {
+        let mut all = Self::build(root)?.0;
+        for selection in swept {
+            let optimized = Self::optimized(root, selection)?.0;
+            all.retain(|program| !optimized.iter().any(|other| other.is_same_target(program)));
+            all.extend(optimized);
+        }
+        Ok(Self(all))
+    }
+
+    /// Builds the test programs that the arguments `selection` name, with the profile `sim`.
+    pub(crate) fn optimized(root: &Path, selection: &[&str]) -> Result<Self, String> {
+        Self::built_by(root, &[&["test", "--no-run", "--profile", "sim"], selection].concat(), &[])
     }
 
     /// Builds the test programs of `crates`, and the `others` by their names.
@@ -116,6 +139,10 @@ impl Programs {
 }
 
 impl Program {
+    fn is_same_target(&self, other: &Self) -> bool {
+        self.folder == other.folder && self.name == other.name && self.is_test == other.is_test
+    }
+
     /// Returns a job that runs the program as cargo would.
     pub(crate) fn job(&self, arguments: &[&str]) -> Job {
         let mut command = Command::new(&self.path);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::failures::{Failed, Finding};
 use crate::git;
-use crate::programs::{Job, Programs, all_passed, processors};
+use crate::programs::{Job, Programs, SIMULATOR, all_passed, processors};
 
 const RUN: &str = "cargo run --profile sim -p millrace-sim --";
 
@@ -94,10 +94,18 @@ pub(crate) fn repeated(command: &str) -> Option<&str> {
     command.strip_prefix(RUN)?.strip_suffix("--trace").map(str::trim)
 }
 
+/// Runs the tests of the simulator that would take too long without optimization.
+pub(crate) fn sweeps(root: &Path) -> Result<(), String> {
+    let programs = Programs::optimized(root, SIMULATOR)?;
+    let mut job = programs.test("testing/sim", "seeds")?.selected(&["sweeps::"])?;
+    job.command.arg("--ignored");
+    job.run().map(drop)
+}
+
 /// Runs the gate's seeds, or `count` of each kind. The next commit has others, so a failure goes to the list of open
 /// failures.
 pub(crate) fn few(root: &Path, count: Option<u64>) -> Result<(), String> {
-    let simulator = Programs::build(root)?.binary("millrace-sim")?;
+    let simulator = Programs::optimized(root, SIMULATOR)?.binary("millrace-sim")?;
     let commit = git::head(root)?;
     let first = first_seed(root)?;
     let sweep = |kind: &Kind| {

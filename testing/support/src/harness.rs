@@ -1,10 +1,16 @@
-//! Additions to Rust's test harness: tests that cannot run here, and tests that need a process of their own.
+//! Additions to Rust's test harness: tests that cannot run here, need a process of their own, or sweep seeds.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::process::{Command, Output};
 
 /// The variable that is set in the process of a single test.
 const ALONE: &str = "MILLRACE_TEST_ALONE";
+
+/// Returns the first tenth of `count` seeds, or all of them if `MILLRACE_ALL_SEEDS` is set, as it is in the gate.
+pub fn seeds(count: u64) -> Range<u64> {
+    if std::env::var_os("MILLRACE_ALL_SEEDS").is_some() { 0..count } else { 0..count.div_ceil(10) }
+}
 
 /// Returns the full name of the running test, which the harness gives to its thread.
 pub fn test_name() -> String {
@@ -57,6 +63,15 @@ pub fn assert_passed(output: &Output) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sweep_is_short_unless_all_seeds_are_asked_for() {
+        if std::env::var_os(ALONE).is_some() {
+            return assert_eq!(seeds(25).end.to_string(), std::env::var("EXPECTED").unwrap());
+        }
+        assert_passed(&run_again("unset MILLRACE_ALL_SEEDS; export EXPECTED=3").unwrap());
+        assert_passed(&run_again("export MILLRACE_ALL_SEEDS=1 EXPECTED=25").unwrap());
+    }
 
     #[test]
     fn a_skip_is_visible_and_can_be_forbidden() {

@@ -7,7 +7,7 @@ mod network;
 mod rng;
 mod scheduler;
 
-pub use harness::{assert_passed, in_own_process, skip, skip_unless_required, test_name};
+pub use harness::{assert_passed, in_own_process, seeds, skip, skip_unless_required, test_name};
 pub use network::Network;
 pub use rng::SeededRng;
 pub use scheduler::Scheduler;

@@ -16,7 +16,7 @@ use clap::{Args, value_parser};
 
 use super::searches::{self, Part, Search, Test, Work};
 use crate::failures::{Failed, Failure, Finding};
-use crate::programs::{Programs, all_passed, processors, side_by_side};
+use crate::programs::{CLUSTERS, Programs, SEEDED_UNITS, SIMULATOR, all_passed, processors, side_by_side};
 use crate::results::{Outcome, Record, Results};
 use crate::seeds::{KINDS, Kind};
 use crate::simulator::Simulator;
@@ -232,7 +232,10 @@ impl Run<'_> {
     }
 
     fn programs(&self) -> Result<&Programs, String> {
-        self.programs.get_or_init(|| Programs::build(self.root)).as_ref().map_err(String::clone)
+        self.programs
+            .get_or_init(|| Programs::for_sweeps(self.root, &[SIMULATOR, CLUSTERS, SEEDED_UNITS]))
+            .as_ref()
+            .map_err(String::clone)
     }
 
     /// Runs `amount` of a search, and returns its failures. An error means that it could not run.

@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 
 use crate::ci::step;
 use crate::failures::Finding;
-use crate::programs::{Job, Programs, all_passed};
+use crate::programs::{Job, Programs, SIMULATOR, all_passed};
 use crate::results::{self, Outcome, Record, Results};
 use crate::{api, cargo, git, package, script, seeds};
 
@@ -318,7 +318,7 @@ fn scripts(root: &Path, first: &str) -> Result<BTreeSet<String>, String> {
 /// histories with it.
 fn histories(root: &Path, broker: &Path) -> Result<Result<(), String>, String> {
     Command::new("go").arg("version").output().map_err(|error| format!("cannot start go: {error}"))?;
-    let programs = Programs::build(root)?;
+    let programs = Programs::for_sweeps(root, &[SIMULATOR])?;
     let bench = programs.binary("millrace-bench")?;
     let run = |mut job: Job| {
         job.command.current_dir(root);

@@ -74,12 +74,13 @@ impl Project {
         artifacts += &artifact("bench", "millrace-bench", Path::new("true"));
         let cores = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../core")).unwrap();
         let cores = cores.map(|entry| format!("core/{}", entry.unwrap().file_name().display()));
-        let others = ["storage", "testing/sim", "apps/adoption/core", "apps/backup/core"];
+        let others = ["storage", "testing/sim", "apps/adoption/core", "apps/backup/core", "apps/registry"];
         for folder in cores.chain(others.map(String::from)) {
             self.write(&format!("{folder}/src/mutation.rs"), "pub enum Mutation {\n    KeepSilent,\n}\n");
             let library = match folder.as_str() {
                 "apps/adoption/core" => "millrace_mirror".to_owned(),
                 "apps/backup/core" => "millrace_backup".to_owned(),
+                "apps/registry" => "millrace_app_registry".to_owned(),
                 other => format!("millrace_{}", other.rsplit('/').next().unwrap()),
             };
             artifacts

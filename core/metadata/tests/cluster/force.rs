@@ -130,7 +130,8 @@ fn run(seed: u64) -> Result<(), String> {
 
 #[test]
 fn seeds_of_a_lost_majority_end_in_the_forced_history() {
-    let count = crate::setting("MILLRACE_FORCED_SEEDS").map_or(SEEDS, |count| count.parse().unwrap());
+    let count = crate::setting("MILLRACE_FORCED_SEEDS")
+        .map_or_else(|| millrace_support::seeds(SEEDS).end, |count| count.parse().unwrap());
     let failed: Vec<(u64, String)> = (0..count).filter_map(|seed| Some((seed, run(seed).err()?))).collect();
     assert!(failed.is_empty(), "{failed:#?}");
 }

@@ -46,7 +46,7 @@ fn outcome(seed: u64) -> (u64, Option<Violated>) {
 
 #[test]
 fn seeds_keep_every_invariant() {
-    sweep(&range(0..SEEDS));
+    sweep(&range(millrace_support::seeds(SEEDS)));
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn sweep(seeds: &Range<u64>) {
 
 #[test]
 fn a_seed_runs_the_same_way_each_time() {
-    for seed in 0..9 {
+    for seed in millrace_support::seeds(9) {
         assert_eq!(trace(seed, None), trace(seed, None), "seed {seed}");
     }
 }
@@ -86,8 +86,7 @@ fn a_seed_runs_the_same_way_each_time() {
 /// Checks that the seeded runs reach each case listed below. Passing runs prove nothing about a case that never occurs.
 #[test]
 fn seeds_reach_every_interesting_case() {
-    let seen: BTreeSet<&str> = (0..90).flat_map(|seed| run(seed, None).seen).collect();
-    let wanted = [
+    let mut missing = BTreeSet::from([
         "promise of accepted",
         "nack",
         "fast path",
@@ -99,9 +98,12 @@ fn seeds_reach_every_interesting_case() {
         "snapshot",
         "wiped",
         "refused",
-    ];
-    let missing: Vec<&&str> = wanted.iter().filter(|one| !seen.contains(**one)).collect();
-    assert!(missing.is_empty(), "{missing:?}");
+    ]);
+    let is_complete = (0..90).any(|seed| {
+        missing = &missing - &run(seed, None).seen.into_iter().collect();
+        missing.is_empty()
+    });
+    assert!(is_complete, "{missing:?}");
 }
 
 /// Prints the trace of one seed. Run it with, for example, `MILLRACE_PROFILE=Wipe MILLRACE_SEEDS=7`. Set

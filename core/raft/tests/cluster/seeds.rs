@@ -48,7 +48,7 @@ fn report(seed: u64) -> String {
 }
 
 fn range() -> std::ops::Range<u64> {
-    let Some(text) = crate::setting("MILLRACE_SEEDS") else { return 0..SEEDS };
+    let Some(text) = crate::setting("MILLRACE_SEEDS") else { return millrace_support::seeds(SEEDS) };
     match text.split_once("..") {
         Some((low, high)) => low.parse().unwrap()..high.parse().unwrap(),
         None => text.parse().map(|seed| seed..seed + 1).unwrap(),

@@ -122,7 +122,7 @@ fn replicas_wait_for_the_last_good_copy() {
 /// Each batch keeps one good copy at least. The power fails again during the repairs.
 #[test]
 fn any_corruption_that_leaves_one_copy_of_each_batch_loses_nothing() {
-    for seed in 0..60 {
+    for seed in millrace_support::seeds(60) {
         let mut cluster = three(seed);
         let mut rng = SeededRng::new(seed);
         let good = bytes(&cluster, 0);

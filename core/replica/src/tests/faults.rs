@@ -295,18 +295,18 @@ fn run_all(seeds: std::ops::Range<u64>, plan: Plan) {
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    run_all(0..30, DURABLE);
-    run_all(0..10, POWER_LOSSES);
+    run_all(millrace_support::seeds(30), DURABLE);
+    run_all(millrace_support::seeds(10), POWER_LOSSES);
 }
 
 #[test]
 fn nothing_acknowledged_by_one_replica_and_a_witness_is_lost() {
-    run_all(0..40, WITNESS);
+    run_all(millrace_support::seeds(40), WITNESS);
 }
 
 #[test]
 fn nothing_acknowledged_from_the_page_cache_is_lost_by_one_power_loss_at_a_time() {
-    run_all(0..40, PAGE_CACHE);
+    run_all(millrace_support::seeds(40), PAGE_CACHE);
 }
 
 /// Runs every fault plan with many more seeds:

@@ -17,7 +17,8 @@ fn first_failure(seeds: std::ops::Range<u64>, broken: Break) -> Option<String> {
 
 #[test]
 fn no_seed_loses_or_changes_flushed_records() {
-    let count = std::env::var("MILLRACE_CRASH_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(2000);
+    let count = std::env::var("MILLRACE_CRASH_SEEDS").ok().and_then(|text| text.parse().ok());
+    let count = count.unwrap_or_else(|| millrace_support::seeds(2000).end);
     assert_eq!(first_failure(0..count, Break::default()), None);
 }
 

@@ -1,23 +1,14 @@
-//! Replays the seeds that are stored in the repository, runs a few more, and checks that two runs of one seed match.
-
-#![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
-
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+//! Runs the first seeds of each kind until they have reached its cases, and checks that two runs of one seed match.
+//!
+//! Without optimization that takes half an hour, so `cargo xtask sweeps` runs these tests in the profile `sim`.
 
 use millrace_sim::invariant::jobs::JobCase;
-use millrace_sim::mutation::{self, Catcher};
+use millrace_sim::mutation;
 use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Noise, Options, Origin, Profile, UPGRADING_DIGITS};
-use millrace_sim::sweep::Sweep;
-use millrace_sim::{Case, Changes, Counts, Coverage, Guarded, Reached, Report, Shared};
+use millrace_sim::{Case, Changes, Counts, Coverage, Guarded, Reached, Shared};
 use millrace_support::SeededRng;
 
-/// The allocator of the simulator's binary, for the same reason.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::{checked, passes, run, stored};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT_MOVES: u64 = 4;
@@ -28,118 +19,16 @@ const MOST_UPGRADES: u64 = 200;
 const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [6, 142];
-/// The gate replays so many seeds of each file. The older a seed is, the likelier a new draw has changed its run.
-const NEWEST: usize = 2;
-/// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
-const MAX_THREADS: usize = 4;
-/// The kinds of runs that a seed file names.
-const NAMED: &[Profile] = &[
-    Profile::Membership,
-    Profile::ExactlyOnce,
-    Profile::Security,
-    Profile::Share,
-    Profile::Queue,
-    Profile::Jobs,
-    Profile::Tiered,
-    Profile::Keys,
-    Profile::Adoption,
-    Profile::Corruption,
-    Profile::Journals,
-    Profile::Restore,
-    Profile::Carry,
-    Profile::Degraded,
-    Profile::Noise,
-    Profile::Services,
-    Profile::Everything,
-];
-
-fn run(seed: u64, profile: Profile) -> Report {
-    millrace_sim::run(seed, profile, Kinds::All, false)
-}
-
-fn passes(seed: u64, profile: Profile) {
-    checked(seed, profile);
-}
-
-fn checked(seed: u64, profile: Profile) -> Report {
-    let report = run(seed, profile);
-    let brokers = profile.arguments();
-    assert!(
-        report.violation.is_none(),
-        "{:?}\nrepro: cargo run --profile sim -p millrace-sim -- --seed {seed}{brokers} --trace",
-        report.violation
-    );
-    // A mirror that is never promoted acknowledges no producer. Its copies are among the counted cases.
-    let has_copied = profile == Profile::Adoption && report.counts.coverage != Coverage::default();
-    assert!((report.counts.acks > 0 || has_copied) && report.counts.reads > 0, "seed {seed} did nothing: {report:?}");
-    report
-}
-
-/// Parses a seed file.
-///
-/// A line is `[moves] [BROKERS] SEED`, or the option of a kind of run and a seed, such as `keys SEED`. `#` begins a
-/// comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
-fn seeds(file: &Path) -> Vec<(u64, Profile)> {
-    let text = std::fs::read_to_string(file).unwrap();
-    let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
-    let seed = |line: &str| {
-        let (word, rest) = line.split_once(' ').unwrap_or_default();
-        if let Some(profile) = NAMED.iter().copied().find(|profile| profile.arguments() == format!(" --{word}")) {
-            return (rest.parse().unwrap(), profile);
-        }
-        let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
-        let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
-        match numbers.as_deref() {
-            Some([seed]) => (*seed, Profile::Single),
-            Some([0, seed]) => (*seed, Profile::Drawn),
-            Some([brokers, seed]) if moves => (*seed, Profile::Moving(usize::try_from(*brokers).unwrap())),
-            Some([brokers, seed]) => (*seed, Profile::Brokers(usize::try_from(*brokers).unwrap())),
-            _ => panic!("{}: not a seed: {line}", file.display()),
-        }
-    };
-    lines.map(seed).collect()
-}
-
 #[test]
-fn the_newest_committed_seeds_pass() {
-    replay_committed(&(0..NEWEST));
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn the_older_committed_seeds_pass() {
-    replay_committed(&(NEWEST..usize::MAX));
-}
-
-/// Runs the seeds at these places of each file, counted from its end.
-fn replay_committed(places: &Range<usize>) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
-    let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
-    let all: Vec<(u64, Profile)> =
-        files.iter().flat_map(|file| seeds(file).into_iter().rev().take(places.end).skip(places.start)).collect();
-    assert!(all.iter().any(|(_, profile)| *profile == Profile::Single));
-    assert!(all.iter().any(|(_, profile)| *profile != Profile::Single));
-    // This test outlasts the others, so it uses the processors that they leave idle.
-    let next = AtomicUsize::new(0);
-    let replay = || {
-        while let Some((seed, profile)) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
-            passes(*seed, *profile);
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS) {
-            scope.spawn(replay);
-        }
-    });
-}
-
-#[test]
+#[ignore = "a sweep"]
 fn replicas_move_in_the_first_seeds() {
-    (0..SWEPT_MOVES).for_each(|seed| passes(seed, Profile::Moving(5)));
+    for seed in 0..SWEPT_MOVES {
+        passes(seed, Profile::Moving(5));
+    }
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn brokers_join_and_leave_in_the_first_seeds() {
     let mut changes = Changes::default();
     for seed in 0..SWEPT_MEMBERSHIPS {
@@ -153,11 +42,13 @@ fn brokers_join_and_leave_in_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn an_absent_replica_moves_to_the_broker_of_its_witness() {
     assert!((2_121..2_400).step_by(2).any(|seed| checked(seed, Profile::Membership).counts.changes.short > 0));
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn clusters_are_upgraded_from_every_feature_level() {
     let is_upgrade = |seed: &u64| {
         let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Membership, Kinds::All);
@@ -173,6 +64,7 @@ fn clusters_are_upgraded_from_every_feature_level() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn transactions_and_compaction_work_in_the_first_seeds() {
     let mut reached = Reached::default();
     let is_complete = (0..MOST_EXACTLY_ONCE).any(|seed| {
@@ -187,10 +79,13 @@ fn transactions_and_compaction_work_in_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn logins_acls_and_quotas_work_in_short_runs() {
     let reports = SHORT_SECURITY.map(|seed| checked(seed, Profile::Security));
     let mut guarded = Guarded::default();
-    reports.iter().for_each(|report| guarded += report.counts.guarded);
+    for report in &reports {
+        guarded += report.counts.guarded;
+    }
     let Guarded { logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes } = guarded;
     let cases = [logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes];
     assert!(!cases.contains(&0), "a case is missing: {guarded}");
@@ -198,6 +93,7 @@ fn logins_acls_and_quotas_work_in_short_runs() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn a_share_group_works_in_the_first_seeds() {
     let first = checked(0, Profile::Share);
     assert_eq!(run(0, Profile::Share), first, "the runs of one seed differ");
@@ -211,6 +107,7 @@ fn a_share_group_works_in_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn a_queue_works_in_the_first_seeds() {
     let mut shared = Shared::default();
     let is_complete = (0..20).any(|seed| {
@@ -221,12 +118,16 @@ fn a_queue_works_in_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn slow_jobs_work_in_the_first_seeds() {
-    (1..4).for_each(|seed| passes(seed, Profile::Jobs));
+    for seed in 1..4 {
+        passes(seed, Profile::Jobs);
+    }
     assert_eq!(checked(0, Profile::Jobs), run(0, Profile::Jobs), "the runs of one seed differ");
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn the_services_work_in_the_first_seeds() {
     for seed in 1..8 {
         passes(seed, Profile::Services);
@@ -235,6 +136,7 @@ fn the_services_work_in_the_first_seeds() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn one_run_has_all_features() {
     let counts = checked(0, Profile::Everything).counts;
     let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
@@ -243,6 +145,7 @@ fn one_run_has_all_features() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn all_features_meet_in_an_upgrade_with_a_return() {
     use Case::{Crowded, Downgraded, Drained, EarlyMistake, Finalized, Grant, RemoteRead, Undo};
     let mut counts = Counts::default();
@@ -256,49 +159,37 @@ fn all_features_meet_in_an_upgrade_with_a_return() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn tiered_storage_works_in_the_first_seeds() {
     reach_every_case(Profile::Tiered);
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn keys_and_locks_work_in_the_first_seeds() {
     reach_every_case(Profile::Keys);
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn adoption_works_in_the_first_seeds() {
     reach_every_case(Profile::Adoption);
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn corruption_of_all_replicas_loses_nothing_in_the_first_seeds() {
     reach_every_case(Profile::Corruption);
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn lost_clusters_are_restored_in_the_first_seeds() {
     reach_every_case(Profile::Restore);
 }
 
 #[test]
-#[ignore = "takes minutes; `cargo xtask mutations` runs it"]
-#[expect(clippy::print_stdout, reason = "that command reads the lines")]
-fn broken_rules_of_restores_adoptions_journals_and_services_are_noticed() {
-    for profile in [Profile::Restore, Profile::Adoption, Profile::Journals, Profile::Services] {
-        let rules = mutation::all().into_iter();
-        let mut unbroken = BTreeMap::new();
-        for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
-            let mutation = Some(rule.name.clone());
-            let sweep =
-                Sweep { seeds: 0..400, profile, kinds: Kinds::All, trace: false, threads: 2, go_on: false, mutation };
-            let found = sweep.first_notice(&mut unbroken).unwrap();
-            let (seed, _) = found.unwrap_or_else(|| panic!("{} survives", rule.name));
-            println!("noticed {}: seed {seed} of{}", rule.name, profile.arguments());
-        }
-    }
-}
-
-#[test]
+#[ignore = "a sweep"]
 fn a_queue_that_is_carried_without_its_finished_jobs_is_noticed() {
     for is_restore in [true, false] {
         let draw = |seed| Options::draw(&mut SeededRng::new(seed).split(), Profile::Carry, Kinds::All);
@@ -321,6 +212,7 @@ fn reach_every_case(profile: Profile) {
 }
 
 #[test]
+#[ignore = "a sweep"]
 #[expect(clippy::print_stdout, reason = "`cargo xtask mutations` reads the line")]
 fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
     let is_stall = |seed: &u64| {
@@ -337,10 +229,17 @@ fn a_long_stall_loses_records_only_if_a_rule_is_broken() {
 }
 
 #[test]
+#[ignore = "a sweep"]
 fn the_same_seed_gives_the_same_run() {
     for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5), Profile::Membership] {
         let first = run(3, profile);
         assert_eq!(first, run(3, profile));
         assert_ne!(first.trace, run(4, profile).trace);
     }
+}
+
+#[test]
+#[ignore = "a sweep"]
+fn the_newest_committed_seeds_pass() {
+    stored::replay(&(0..stored::NEWEST));
 }

@@ -228,7 +228,7 @@ impl World {
 
 #[test]
 fn five_brokers_always_become_one_cluster() {
-    for seed in 0..200 {
+    for seed in millrace_support::seeds(200) {
         let mut world = World::disturbed(seed);
         world.run(60_000);
         let ids: BTreeSet<BrokerId> = world.members().iter().map(|me| me.contact.broker).collect();

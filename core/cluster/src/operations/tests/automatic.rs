@@ -219,7 +219,7 @@ fn disks_that_no_placement_suits_for_long_cause_ever_fewer_rebalances() {
 
 #[test]
 fn random_clusters_come_to_rest_after_random_disturbances() {
-    for seed in 0..20 {
+    for seed in millrace_support::seeds(20) {
         let mut random = Random::new(seed);
         let sizes: Vec<u64> = (0..5 + random.below(3)).map(|_| 2 + random.number() % 3).collect();
         let mut world = grown(&sizes);

@@ -159,7 +159,7 @@ fn paused_and_resumed(consumer: &mut Consumer, world: &mut World, partition: i32
 
 #[test]
 fn a_consumer_in_a_session_gets_every_record() {
-    for seed in 0..150 {
+    for seed in millrace_support::seeds(150) {
         run(seed);
     }
 }
