@@ -129,6 +129,8 @@ pub enum PartitionOp {
     /// Tell the end of the log, for a restore point or before a coordinator's read. Answered with
     /// [`PartitionAnswer::Point`] once that end is committed and a majority has confirmed the leader.
     Measure,
+    /// Prove that the leader has no successor. Answered like [`PartitionOp::Measure`], also while the end is not committed.
+    Confirm,
     /// Append no records of clients until the [`PartitionOp::Cut`]. Answered at once with [`PartitionAnswer::Point`].
     Hold {
         /// Identifies the attempt to take a restore point.
@@ -167,7 +169,7 @@ impl PartitionOp {
             Self::Produce { .. } | Self::WriteMarker { .. } | Self::DeleteRecords { .. } => Needs::Writer,
             Self::Copy(_) => Needs::LeaderInOrder,
             Self::ReadKeys { .. } => Needs::Leader,
-            Self::Measure | Self::Hold { .. } | Self::Cut(_) => Needs::Measurement,
+            Self::Measure | Self::Confirm | Self::Hold { .. } | Self::Cut(_) => Needs::Measurement,
             Self::Watch { .. } | Self::DescribeProducers => Needs::OpenReplica,
             // The uploader of a leader takes an anchor until the replica has stopped.
             Self::Anchor(_) | Self::Describe => Needs::Nothing,
@@ -184,6 +186,7 @@ impl PartitionOp {
             | Self::DeleteRecords { .. }
             | Self::WriteMarker { .. }
             | Self::Measure
+            | Self::Confirm
             | Self::Hold { .. }
             | Self::Cut(_)
             | Self::Anchor(_)
@@ -202,6 +205,7 @@ impl PartitionOp {
             Self::Copy(copy) => copy.deadline,
             Self::Watch { .. }
             | Self::Measure
+            | Self::Confirm
             | Self::Hold { .. }
             | Self::Cut(_)
             | Self::Anchor(_)

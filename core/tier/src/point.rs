@@ -23,6 +23,8 @@ pub enum PointCall {
     Hold((u64, u32)),
     /// Ends the hold with this stamp, and measures the log unless a client has appended since.
     Cut(u64),
+    /// Like `Measure`, but the end need not be committed. A leader of 0.1.4 or earlier refuses it as an invalid request.
+    Confirm,
 }
 
 /// The answer to a [`PointCall`].
@@ -117,7 +119,9 @@ millrace_types::layout!(
         Ok(Self::new(ManifestRequest { extent, needed, published, taker, floor, check }))
     }
 );
-kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want), 3 => Hold(hold), 4 => Cut(stamp) });
+kinds!(Stored, PointCall {
+    0 => Pause(millis), 1 => Measure, 2 => Anchor(want), 3 => Hold(hold), 4 => Cut(stamp), 5 => Confirm,
+});
 kinds!(Stored, PointAnswer {
     0 => Paused(state), 1 => Measured(extent), 2 => Waiting(cause), 3 => Anchored(anchor), 4 => Overtaken,
     5 => Held,

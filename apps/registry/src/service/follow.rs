@@ -106,14 +106,11 @@ async fn read_to_end(
     };
     let source = Some((log.topic, log.leader.epoch));
     let end = log.offset(LATEST).await?;
-    if certainty == Certainty::Confirmed {
-        log.confirm_leader().await?;
-    }
     loop {
         let (from, is_loading) = worker.run(|registry| (registry.position(), registry.is_loading())).await?;
         // After a loss of committed records, a new leader's log may end at the same offset with other records.
         if !is_loading && from.offset >= end && round.source == source {
-            return Ok(());
+            return if certainty == Certainty::Confirmed { log.confirm_leader().await } else { Ok(()) };
         }
         let page = match log.fetch(from).await? {
             Fetched::Batches(batches) => {

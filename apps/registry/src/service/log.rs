@@ -136,13 +136,15 @@ impl Log {
     /// otherwise name an end below the changes that its successor has acknowledged.
     #[mutation(TrustDeposedLeader => Ok(()))]
     pub(super) async fn confirm_leader(&self) -> Result<(), Refusal> {
-        // The leader of an earlier release does not know this call.
+        // An earlier release cannot read any call of this kind.
         if !self.broker.host.image().membership().supports(Feature::RestorePoints) {
             return Ok(());
         }
-        let call = RoutedCall::Point(TopicPartition::new(self.topic, 0), PointCall::Measure.encode());
+        let call = RoutedCall::Point(TopicPartition::new(self.topic, 0), PointCall::Confirm.encode());
         let answer = match self.broker.host.within(CONFIRM_TIMEOUT, self.broker.host.call(call)).await {
             Some(RoutedAnswer::Data(body)) => PointAnswer::decode(&body),
+            // The leader has a release that cannot confirm itself.
+            Some(RoutedAnswer::Failed(ErrorCode::InvalidRequest)) => return Ok(()),
             _ => None,
         };
         match answer {

@@ -99,6 +99,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
                 Call::Transaction(number, TransactionRequest::Pause(Duration::from_millis(millis.into())))
             }
             Some(PointCall::Measure) => Call::Partition(partition, PartitionOp::Measure),
+            Some(PointCall::Confirm) => Call::Partition(partition, PartitionOp::Confirm),
             Some(PointCall::Hold((stamp, millis))) => {
                 Call::Partition(partition, PartitionOp::Hold { stamp, limit: Duration::from_millis(millis.into()) })
             }

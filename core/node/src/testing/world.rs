@@ -376,7 +376,11 @@ impl World {
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::ReadKeys { .. } => "read keys",
             PartitionOp::Copy(_) => "copy",
-            PartitionOp::Measure | PartitionOp::Hold { .. } | PartitionOp::Cut(_) | PartitionOp::Anchor(_) => "point",
+            PartitionOp::Measure
+            | PartitionOp::Confirm
+            | PartitionOp::Hold { .. }
+            | PartitionOp::Cut(_)
+            | PartitionOp::Anchor(_) => "point",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",
         };
         self.log.push(format!("{kind} {}", partition.partition));

@@ -106,6 +106,7 @@ impl Replica {
                 Ok(Next::Nothing)
             }
             PartitionOp::Measure => Ok(self.requests.report_extent(now.instant, from, extent(state), state)),
+            PartitionOp::Confirm => Ok(self.requests.confirm_leader(now.instant, from, state)),
             PartitionOp::DescribeProducers => {
                 answer(out, from, PartitionAnswer::Producers(log.producers().collect()));
                 Ok(Next::Nothing)

@@ -24,13 +24,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 struct Answer {
     to: ReplyTo,
     answer: PartitionAnswer,
-    /// The log end offset at which it was computed.
+    /// The end of the records on which it depends.
     end: Offset,
     probe: u64,
     deadline: Instant,
 }
 
-/// The answers of one epoch. Invariant: their ends, probes and deadlines never fall, and `bytes` is their size.
+/// The answers of one epoch. Invariant: their probes and deadlines never fall, and `bytes` is their size.
 #[derive(Debug, Default)]
 pub(crate) struct HeldAnswers {
     answers: VecDeque<Answer>,
@@ -49,8 +49,19 @@ impl HeldAnswers {
 
     /// Holds an answer, and asks for its probe.
     pub(crate) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) -> Next {
+        self.push_below(state.log.stored().log_end(), to, answer, state, now)
+    }
+
+    /// The same for an answer that depends only on the records below `end`.
+    pub(crate) fn push_below(
+        &mut self,
+        end: Offset,
+        to: ReplyTo,
+        answer: PartitionAnswer,
+        state: &State,
+        now: Instant,
+    ) -> Next {
         debug_assert!(!self.is_full());
-        let end = state.log.stored().log_end();
         let probe = state.raft.next_probe();
         self.bytes += size(&answer);
         self.answers.push_back(Answer { to, answer, end, probe, deadline: now.after(TIMEOUT) });

@@ -12,6 +12,12 @@ impl Requests {
     pub(crate) fn report_extent(&mut self, now: Instant, to: ReplyTo, extent: Extent, state: &State) -> Next {
         self.measures.push(to, PartitionAnswer::Point(Box::new(PointAnswer::Measured(extent))), state, now)
     }
+
+    /// Answers with the extent once a majority has confirmed the leader.
+    pub(crate) fn confirm_leader(&mut self, now: Instant, to: ReplyTo, state: &State) -> Next {
+        let answer = PartitionAnswer::Point(Box::new(PointAnswer::Measured(extent(state))));
+        self.measures.push_below(0, to, answer, state, now)
+    }
 }
 
 /// The present extent of the log.

@@ -128,3 +128,22 @@ fn a_hold_ends_with_the_leadership() {
     leader.send("c");
     assert_eq!(leader.values(), "ac");
 }
+
+#[test]
+fn a_confirmation_needs_a_majority_but_no_committed_end() {
+    let Leader { mut cluster, at } = Leader::of(3);
+    for follower in (0..3).filter(|other| *other != at) {
+        cluster.nodes[follower].hold = true;
+    }
+    let produce = cluster.produce(at, batch(&["a"]), Acks::All, Instant::NEVER);
+    cluster.run(20);
+    let confirmation = cluster.call(at, PartitionOp::Confirm);
+    cluster.run(200);
+    assert!(matches!(cluster.answers.get(&confirmation), Some(PartitionAnswer::Point(_))));
+    assert!(!cluster.answers.contains_key(&produce), "the followers have not flushed the record");
+
+    cluster.isolate(at, false);
+    let confirmation = cluster.call(at, PartitionOp::Confirm);
+    cluster.run(200);
+    assert!(!matches!(cluster.answers.get(&confirmation), Some(PartitionAnswer::Point(_))));
+}
