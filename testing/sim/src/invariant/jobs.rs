@@ -143,8 +143,8 @@ pub struct Jobs {
     pub idle: BTreeMap<String, Micros>,
     /// The members that have died or left, each with that time.
     pub gone: BTreeMap<String, Micros>,
-    /// The holder id of the one lease whose calls never reach the coordinator.
-    pub unheard: Option<String>,
+    /// The holder ids of the leases whose calls never reach the coordinator.
+    pub unheard: BTreeSet<String>,
     /// Whether the workers must stay out of the group.
     pub is_paused: bool,
     /// Whether the operator has finished.

@@ -128,6 +128,17 @@ fn slow_jobs_work_in_the_first_seeds() {
 
 #[test]
 #[ignore = "a sweep"]
+fn workers_over_http_finish_jobs_in_the_first_seeds() {
+    let mut counts = Counts::default();
+    let is_complete = (1..100).step_by(2).any(|seed| {
+        counts += checked(seed, Profile::Jobs).counts;
+        counts.jobs.of(JobCase::Leased) > 0 && counts.jobs.of(JobCase::Unconfirmed) > 0
+    });
+    assert!(is_complete, "a case is missing: {}", counts.jobs);
+}
+
+#[test]
+#[ignore = "a sweep"]
 fn the_services_work_in_the_first_seeds() {
     for seed in 1..8 {
         passes(seed, Profile::Services);

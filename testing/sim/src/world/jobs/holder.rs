@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_app_queues::service::work::{self, Receipt};
 use millrace_cluster::calls::RoutedCall;
-use millrace_coordinator::{LeaseCall, LeaseStep, ShareCall};
+use millrace_coordinator::{LeaseStep, ShareCall};
 use millrace_host::together;
 use millrace_services::error::StatusCode;
 use millrace_support::SeededRng;
@@ -74,35 +74,40 @@ pub(super) async fn run(handle: Handle, own: JobsOptions, number: u64, mut rng: 
 }
 
 impl World {
-    /// Tells the checker of the jobs that a broker confirms in `call`. Returns whether the call is lost.
+    /// Tells the checker of the jobs that a broker confirms in `call`. Returns the call that reaches the coordinator.
     ///
-    /// That happens to all calls of one lease, whose locks then expire without a confirmation, as after a crash.
-    pub(in crate::world) fn loses_lease_call(&mut self, call: &RoutedCall) -> bool {
-        let RoutedCall::Share { body, .. } = call else { return false };
-        let Ok(ShareCall::Lease(LeaseCall { holder, step, jobs: places })) = ShareCall::decode(body) else {
-            return false;
-        };
+    /// All calls of some leases are lost, so their locks expire without a confirmation, as after a crash. Other
+    /// confirmations lose their last jobs, as if the answer had no room for them.
+    pub(in crate::world) fn disturb_lease_call(&mut self, call: RoutedCall) -> Option<RoutedCall> {
+        let RoutedCall::Share { group, body } = &call else { return Some(call) };
+        let Ok(ShareCall::Lease(mut lease)) = ShareCall::decode(body) else { return Some(call) };
+        let holder = lease.holder.to_string();
         let confirmed = self.micros();
         let jobs = &mut self.history.jobs;
-        let confirms = step == LeaseStep::Confirm && !places.is_empty();
-        if confirms && jobs.unheard.is_none() && self.fault_rng.chance(5) {
-            jobs.unheard = Some(holder.to_string());
+        let confirms = lease.step == LeaseStep::Confirm && !lease.jobs.is_empty();
+        // An unconfirmed lock lasts for seconds, so each worker loses about one take.
+        if confirms && (jobs.unheard.len() as u64) < jobs.own.holders && self.fault_rng.chance(5) {
+            jobs.unheard.insert(holder.clone());
             // One of them waits for its broker now.
             jobs.idle.retain(|name, _| !name.starts_with(NAME));
         }
-        if jobs.unheard.as_deref() == Some(&holder) {
-            return true;
+        if jobs.unheard.contains(&holder) {
+            return None;
         }
-        if confirms {
-            let latest = confirmed + 2_000 * jobs.own.lock_ms;
-            for job in jobs.all.values_mut().filter(|job| places.contains(&place_of(job))) {
-                job.note(self.now, format!("{holder} confirms it"));
-                if job.past.last_holder.as_deref() == Some(&holder) {
-                    job.past.lease = Some(Lease { holder: holder.to_string(), confirmed, earliest: 0, latest });
-                }
+        if !confirms {
+            return Some(call);
+        }
+        if self.fault_rng.chance(10) {
+            lease.jobs.truncate(self.fault_rng.index(2));
+        }
+        let latest = confirmed + 2_000 * jobs.own.lock_ms;
+        for job in jobs.all.values_mut().filter(|job| lease.jobs.contains(&place_of(job))) {
+            job.note(self.now, format!("{holder} confirms it"));
+            if job.past.last_holder.as_ref() == Some(&holder) {
+                job.past.lease = Some(Lease { holder: holder.clone(), confirmed, earliest: 0, latest });
             }
         }
-        false
+        Some(RoutedCall::Share { group: group.clone(), body: ShareCall::Lease(lease).encode() })
     }
 }
 

@@ -126,11 +126,10 @@ impl ClusterAccess for SimulatedHost {
     fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
         Box::pin(async move {
             let handle = handle();
-            let seen = call.clone();
-            if handle.with(move |world| world.loses_lease_call(&seen)).await {
-                return RoutedAnswer::Failed(ErrorCode::RequestTimedOut);
+            match handle.with(|world| world.disturb_lease_call(call)).await {
+                Some(call) => handle.call(self.process, Call::Routed(call)).await.routed(),
+                None => RoutedAnswer::Failed(ErrorCode::RequestTimedOut),
             }
-            handle.call(self.process, Call::Routed(call)).await.routed()
         })
     }
 }
