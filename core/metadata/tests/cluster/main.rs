@@ -3,7 +3,7 @@
 //!
 //! | command | runs |
 //! | --- | --- |
-//! | `cargo test -p millrace-metadata --test cluster` | 400 seeds, and each story with and without the rule that it is about |
+//! | `cargo test -p millrace-metadata --test cluster` | 10 seeds, and each story with and without the rule that it is about |
 //! | `MILLRACE_SEEDS=0..100000 cargo test --release -p millrace-metadata --test cluster seeds` | more seeds |
 //! | `cargo test --release -p millrace-metadata --test cluster -- --ignored --nocapture` | every mutation, with the seed that notices it |
 

@@ -5,7 +5,7 @@
 //!
 //! | command | runs |
 //! | --- | --- |
-//! | `cargo test -p millrace-raft --test cluster` | the scripts of `core/raft/tests/golden/`, 1,000 seeds, the mutations that a script shows |
+//! | `cargo test -p millrace-raft --test cluster` | the scripts of `core/raft/tests/golden/`, 100 seeds, the mutations that a script shows |
 //! | `MILLRACE_SEEDS=0..100000 cargo test --release -p millrace-raft --test cluster seeds` | more seeds |
 //! | `MILLRACE_BLESS=1 cargo test -p millrace-raft --test cluster golden` | updates the outcomes of the scripts, for review |
 //! | `cargo test --release -p millrace-raft --test cluster -- --ignored --nocapture` | every mutation against its seeds |

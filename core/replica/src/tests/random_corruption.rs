@@ -234,7 +234,7 @@ fn run_all(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn no_acknowledged_record_is_lost_to_corruption_of_one_of_three() {
-    run_all(millrace_support::seeds(30));
+    run_all(0..30);
 }
 
 /// Runs the corruption histories with many more seeds:
