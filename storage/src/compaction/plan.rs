@@ -1,4 +1,10 @@
 //! Decides when a pass is due, which segments it takes, and which of them it merges.
+//!
+//! - A record is *dirty* if it lies at or above the *cleaned offset*, up to which this replica has compacted its log.
+//! - Older records may have been removed in favour of those below the *compared offset*, by this replica or by one
+//!   whose log it has copied.
+//! - The *delete horizon* of a tombstone or transaction marker is the time from which a pass may remove it. An earlier
+//!   pass has written that time into its batch (compaction K8).
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -23,15 +29,20 @@ const MAX_GROUP: usize = 128;
 const FULL_DISK_RATIO: f64 = 0.05;
 
 /// The work that a pass has left for a later one. It tells when that pass can achieve something.
+///
+/// The tombstones and markers that stay fall into three classes, by the event that they await besides their delete
+/// horizon: `free`, `limited` and `last`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Backlog {
     /// The earliest delete horizon of all tombstones and markers that stay.
     pub(crate) horizon: Option<Timestamp>,
-    /// The earliest delete horizon of those that wait for nothing else.
+    /// The earliest delete horizon of those that are free to go at their horizon.
     free: Option<Timestamp>,
-    /// The earliest delete horizon and the lowest offset of those that also wait for the removal limit to pass them.
+    /// Those at or above the removal limit must also wait until that limit has passed them. This is their earliest
+    /// delete horizon and their lowest offset.
     limited: Option<(Timestamp, Offset)>,
-    /// The delete horizon and the end offset of the log's last record, which stays until another one follows.
+    /// The log's last record must also wait until another one follows it. This is its delete horizon and its end
+    /// offset.
     last: Option<(Timestamp, Offset)>,
     /// Whether the key map was full before the last dirty record.
     pub(crate) has_more: bool,
@@ -171,22 +182,26 @@ impl Plan {
         let dirty = || self.segments.iter().filter(|segment| segment.next() > self.dirty.start);
         let dirty_bytes = size(dirty());
         let all_bytes = size(self.segments.iter());
-        let ratio = if self.permit.home().is_disk_full() { FULL_DISK_RATIO } else { 1.0 };
+        // A full disk caps `min.cleanable.dirty.ratio`, so that passes come sooner.
+        let ratio_cap = if self.permit.home().is_disk_full() { FULL_DISK_RATIO } else { 1.0 };
         #[allow(clippy::cast_precision_loss, reason = "the ratio need not be exact")]
-        let is_dirty = dirty_bytes as f64 >= self.config.min_dirty_ratio.min(ratio) * all_bytes as f64;
+        let reaches_ratio = dirty_bytes as f64 >= self.config.min_dirty_ratio.min(ratio_cap) * all_bytes as f64;
         let is_overdue = self.oldest_dirty().is_some_and(|oldest| now.saturating_sub(oldest) > self.config.max_lag_ms);
-        // A follower takes over its leader's compared offset. One pass is enough, once it can reach that offset.
+        // The compared offset lies above the cleaned one if a pass was interrupted, or if this follower has taken over
+        // its leader's compared offset. The pass waits until it can reach that offset, so that one pass is enough.
         let was_interrupted = state.compared > self.dirty.start && self.dirty.end >= state.compared;
-        dirty_bytes > 0 && (is_dirty || is_overdue || was_interrupted)
+        dirty_bytes > 0 && (reaches_ratio || is_overdue || was_interrupted)
     }
 
     /// The timestamp of the oldest dirty record. After a restart the first timestamp of a segment is unknown, so its
     /// records count from the newest one of the previous segment. Otherwise each restart would cost a whole pass.
     fn oldest_dirty(&self) -> Option<Timestamp> {
-        let mut previous = 0;
+        let mut previous_newest = 0;
         let firsts = self.segments.iter().filter_map(|segment| {
             let content = segment.content().read();
-            let estimate = std::mem::replace(&mut previous, content.max_timestamp()).min(content.max_timestamp());
+            // The newest timestamp of the previous segment, or that of this one if it is older.
+            let estimate =
+                std::mem::replace(&mut previous_newest, content.max_timestamp()).min(content.max_timestamp());
             (content.next() > self.dirty.start).then(|| content.first_timestamp().unwrap_or(estimate).max(0))
         });
         firsts.min()
@@ -241,6 +256,7 @@ fn stable_end(view: &LogView) -> Offset {
 #[mutation(CompactAboveTiered => Offset::MAX)]
 fn tiered_end(view: &LogView, config: &LogConfig) -> Offset {
     match config.tier.as_ref().filter(|tier| tier.copies) {
+        // The oldest records are only in the store. A pass needs the whole log on the disk, so it may take nothing.
         _ if view.local_start() > view.log_start() => 0,
         Some(tier) => view.tiered().offset_in(tier.folder),
         None => Offset::MAX,

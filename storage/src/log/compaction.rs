@@ -24,11 +24,15 @@ impl Log {
         }
         let opened_at = self.active.opened_at();
         let first = self.active.content().read().first_timestamp().filter(|first| *first >= 0).unwrap_or(opened_at);
-        let is_old = now.wall.saturating_sub(first) > config.max_lag_ms
+        // The first batch has waited longer than `max.compaction.lag.ms`, or the segment is older than `segment.ms`.
+        let is_overdue = now.wall.saturating_sub(first) > config.max_lag_ms
             || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms;
-        // A restart makes the last file the active segment, even if it is compacted already.
+        // There are three reasons to seal the segment:
+        // - It has compacted records. A restart makes the last file the active segment, even if it is compacted.
+        // - It is overdue. While the log is short of segments, `is_old_enough` also requires a minimum time open.
+        // - The disk is full, and compaction could free a good part of the log.
         let is_due = self.active.base() < self.compaction.state.cleaned
-            || (is_old && self.is_old_enough(now.wall))
+            || (is_overdue && self.is_old_enough(now.wall))
             || self.rolls_to_make_room(&config, now.wall);
         if is_due {
             self.seal(now);
@@ -39,9 +43,10 @@ impl Log {
     /// Whether a pass is worth running now. Tombstones and transaction markers at or above `removal_limit` must stay.
     #[must_use]
     pub fn is_compaction_due(&self, now: Now, removal_limit: Offset) -> bool {
-        let certain = self.certain(now.wall);
+        // The clock may be ahead, so ages count only up to the time that has certainly been reached (rule V10).
+        let time_reached = self.certain(now.wall);
         self.plan(now, removal_limit)
-            .is_some_and(|plan| plan.is_due(&self.compaction.state, &self.compaction.backlog, certain))
+            .is_some_and(|plan| plan.is_due(&self.compaction.state, &self.compaction.backlog, time_reached))
     }
 
     /// Begins a pass, once `ticket` has its turn. Returns `None` if no segment can be compacted now.
@@ -96,16 +101,20 @@ impl Log {
         let view = self.view();
         let permit = self.permit();
         let cleaned = self.compaction.state.cleaned;
-        let flushed = self.flush.decided();
-        let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, self.certain(now.wall))?;
+        // Below this offset, the records are durable, and so are the markers that commit or abort them.
+        let durable = self.flush.decided();
+        let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, durable, self.certain(now.wall))?;
         plan.clock_doubt = self.clock_doubt;
         plan.removal_limit = removal_limit;
         plan.markers_from = self.compaction.state.markers_from(self.log_start());
         Some(plan)
     }
 
-    /// The record that the log is flushed up to `upto`. After a failed flush, recovery truncates the log to the flushed
-    /// offset in the WAL. That offset can lag, and a filler that spans it would be taken for corruption.
+    /// Returns the WAL record which states that the log is flushed up to `upto`, or `None` if that is not so.
+    ///
+    /// After a failed flush, recovery truncates the log to the flushed offset in the WAL, which can lag. A pass
+    /// replaces a run of removed records by a *filler*, an empty batch that spans their offsets. If the lagging offset
+    /// lay inside a filler, recovery would take that for corruption.
     fn flushed_record(&self, upto: Offset) -> Option<wal::Record> {
         (upto <= self.flushed_offset()).then_some(wal::Record::Flushed { tp: self.partition, upto })
     }

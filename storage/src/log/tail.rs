@@ -1,4 +1,14 @@
 //! The producer snapshot at the local start, which stands for all records that are only in the store (rule B8).
+//!
+//! A follower that lacks those records does not fetch them. It skips to the *tail*: the leader's segment that contains
+//! the tiered offset. The leader finds its snapshot at that offset with a [`SnapshotJob`], and the follower stores it
+//! with a [`TailJob`].
+//!
+//! No replay of local records can rebuild the snapshot at the local start. So the log keeps a second *copy* of it in
+//! its own directory, in the file `start-snapshot`.
+//!
+//! Each job gets a `turn` from `Log::ahead`, the log's background work. The turn lets only one job write snapshots at a
+//! time. If the log is truncated after the job was created, the turn writes nothing.
 
 use std::sync::Arc;
 
@@ -25,10 +35,11 @@ pub struct SnapshotJob {
     turn: SnapshotTurn,
     offset: Offset,
     producer_limits: ProducerLimits,
+    /// Compaction may have removed the transaction markers below this offset.
     markers_from: Offset,
 }
 
-/// Stores another log's producer snapshot. It may block on disk I/O.
+/// Stores another log's producer snapshot, before this log skips to its offset. It may block on disk I/O.
 #[derive(Debug)]
 pub struct TailJob {
     home: SegmentDirectory,
@@ -51,11 +62,13 @@ impl Log {
         }
     }
 
-    /// Returns the job that repeats a failed copy of the snapshot at the local start.
+    /// Returns the job that tries again to write the second copy of the snapshot at the local start. Returns `None` if
+    /// no attempt has failed, or while the disk is full.
     pub(super) fn copy_again(&self) -> Option<StorageJob> {
         (self.ahead.lacks_copy() && !self.is_disk_full()).then(|| {
             let home = self.home.clone();
             let turn = self.ahead.snapshot_turn();
+            // Without an offset, `copy` takes that of the failed attempt.
             StorageJob::new("copy the producer snapshot", move || turn.copy(&home, None))
         })
     }
@@ -93,27 +106,32 @@ impl SnapshotJob {
             offset = bases.rfind(|base| earlier.contains(base) && read_snapshot(home, *base).is_some()).ok_or(error)?;
         }
         home.disk.sync_dir(&home.dir)?;
+        // This offset becomes the local start, so its snapshot needs the second copy.
         self.turn.copy(home, Some(offset));
         Ok(offset)
     }
 
+    /// Computes the snapshot from an earlier one and the batches after that.
     fn replay(&self) -> Result<Bytes, LogError> {
         let Self { home, view, offset, .. } = self;
         let segments = view.segments();
         let start = view.local_start();
         let snapshots = list_snapshots(home)?;
-        let last = segments.iter().rfind(|segment| segment.base() < *offset);
-        let last = last.map(|segment| (Arc::downgrade(segment), segment.life()));
+        // The segment in which the replay ends. Its `life` is a counter that rises when it is truncated or removed.
+        let last_segment = segments.iter().rfind(|segment| segment.base() < *offset);
+        let last_segment = last_segment.map(|segment| (Arc::downgrade(segment), segment.life()));
         let (mut state, mut from) = replay_start(home, &segments, *offset, &snapshots, self.markers_from)?;
-        let previous = view.published.replayed.lock().clone();
-        if let Some((previous, (segment, life))) = previous.zip(last.as_ref())
-            && previous.segment.ptr_eq(segment)
-            && previous.life == *life
-            && (from + 1..*offset).contains(&previous.offset)
-            && let Ok(replayed) = decode_snapshot(previous.offset, &previous.bytes)
+        // The result of the previous replay is a closer start if it lies between `from` and `offset`. It is valid only
+        // if it ends in the same segment, and that segment was not truncated since.
+        let cached = view.published.replayed.lock().clone();
+        if let Some((cached, (segment, life))) = cached.zip(last_segment.as_ref())
+            && cached.segment.ptr_eq(segment)
+            && cached.life == *life
+            && (from + 1..*offset).contains(&cached.offset)
+            && let Ok(replayed) = decode_snapshot(cached.offset, &cached.bytes)
         {
             state = replayed;
-            from = previous.offset;
+            from = cached.offset;
         }
         let is_corrupt = view.quarantined().iter().any(|corrupt| corrupt.start < *offset && corrupt.end > start);
         // The replay reads only headers, and the snapshot's checksum would hide a corrupt one for good.
@@ -123,8 +141,12 @@ impl SnapshotJob {
         }
         let state = advance(state, &segments, from..*offset, self.producer_limits)?;
         let bytes = Bytes::from(encode_snapshot(*offset, &state));
-        *view.published.replayed.lock() =
-            last.map(|(segment, life)| ReplayedSnapshot { segment, life, offset: *offset, bytes: bytes.clone() });
+        *view.published.replayed.lock() = last_segment.map(|(segment, life)| ReplayedSnapshot {
+            segment,
+            life,
+            offset: *offset,
+            bytes: bytes.clone(),
+        });
         Ok(bytes)
     }
 }

@@ -10,6 +10,10 @@ use crate::index::{Entry, Index, NO_MAX, Summary};
 
 /// Whether compaction has removed all records of the batch. Its timestamp then belongs to no record, so searches by
 /// time and retention ignore it.
+///
+/// Compaction leaves two kinds of empty batches: the header of a producer's batch, and a filler, which has neither a
+/// producer nor a timestamp. An empty batch with a timestamp but no producer is the placeholder of a repair. Its
+/// timestamp still counts, as an upper bound for the batches that it replaces (see [`Content::join`]).
 const fn is_emptied(header: &BatchHeader) -> bool {
     header.records == 0 && (header.has_producer() || header.max_timestamp < 0)
 }
@@ -23,10 +27,11 @@ pub(crate) struct Content {
     interval: u32,
     /// The greatest timestamp of the first batch. Time-based rolling measures the segment's age from it.
     first_timestamp: Option<Timestamp>,
-    /// The greatest timestamp that recovery saw in the segment.
+    /// Set if the timestamps of the summary and the index may be too low, because they have not counted every batch.
+    /// The value is the greatest timestamp that recovery saw in the segment.
     ///
-    /// Set only if an earlier version of Millrace wrote the index file. The timestamps in such a file ignore batches
-    /// whose headers have no max timestamp.
+    /// That happens only if an earlier version of Millrace wrote the index file. The timestamps in such a file ignore
+    /// batches whose headers have no max timestamp.
     uncounted: Option<Timestamp>,
     has_added_markers: bool,
     /// The offset and the position of the first batch that [`Content::add`] has seen. The batches before it are known
@@ -52,10 +57,11 @@ impl Content {
 
     /// The beginning of a segment, as an index file describes it. `first` is the header of its first batch.
     pub(crate) fn resumed(summary: Summary, index: Index, interval: u32, first: &BatchHeader) -> Self {
-        // The index tells the time of the first batches that have records, but not of the very first one.
-        let indexed = index.entries().iter().map(|entry| entry.max_before).chain([summary.max_timestamp]);
-        let own = (!is_emptied(first)).then(|| first.latest_timestamp());
-        let first_timestamp = own.into_iter().chain(indexed).find(|timestamp| *timestamp != NO_MAX);
+        // The first timestamp is that of the first batch, unless that is emptied. The fallback is the first timestamp
+        // that the index or the summary knows. That is the greatest one of several batches, so it may be too late.
+        let from_index = index.entries().iter().map(|entry| entry.max_before).chain([summary.max_timestamp]);
+        let of_first_batch = (!is_emptied(first)).then(|| first.latest_timestamp());
+        let first_timestamp = of_first_batch.into_iter().chain(from_index).find(|timestamp| *timestamp != NO_MAX);
         Self { index: Some(index), first_timestamp, ..Self::sealed(summary, interval, None) }
     }
 
@@ -162,6 +168,8 @@ impl Content {
     }
 
     /// The number of entries that the index will have once another batch is appended.
+    ///
+    /// A large index is *thinned*: it drops entries to save memory. Those still count here, for `segment.index.bytes`.
     pub(crate) fn entries_after_next(&self) -> u64 {
         let position = u32::try_from(self.summary.used).unwrap_or(u32::MAX);
         self.index.as_ref().map_or(0, |index| {
@@ -193,13 +201,14 @@ impl Content {
         self.summary.estimated || self.uncounted.is_some()
     }
 
-    /// Whether the index includes the timestamps of every batch.
+    /// Whether the timestamps in the index take every batch into account. If not, the segment must be scanned again
+    /// for [`Content::count_all`].
     pub(crate) const fn counts_all(&self) -> bool {
         self.uncounted.is_none()
     }
 
-    /// Replaces the index and the max timestamp with those of `rebuilt`, the result of rescanning the segment. If
-    /// `rebuilt` is `None`, keeps the current ones.
+    /// Makes the timestamps take every batch into account: replaces the index and the max timestamp with those of
+    /// `rebuilt`, the result of rescanning the segment. If `rebuilt` is `None`, keeps the current ones as final.
     pub(crate) fn count_all(&mut self, rebuilt: Option<Self>) {
         if let Some(rebuilt) = rebuilt {
             self.summary.max_timestamp = rebuilt.summary.max_timestamp;

@@ -43,14 +43,15 @@ pub struct HardState {
     /// Whether a flush failed in this boot of the operating system. Records above `flushed` may then be readable from
     /// the page cache but missing on disk, so they must be truncated.
     pub suspect: bool,
-    /// Whether the machine has rebooted, losing the page cache, since the log was last opened. An `Epoch` or
-    /// `Recovering` record clears the flag, since it shows that the log was opened.
+    /// Whether the page cache may have been lost since the log was last opened, by a reboot or a new mount. This covers
+    /// all process starts, including the current one. An `Epoch` or `Recovering` record clears the flag, since it shows
+    /// that the log was opened.
     pub(super) lost_cache: bool,
-    /// Whether the machine rebooted before the previous process started, and no process has opened the log since that
-    /// reboot.
+    /// Whether `lost_cache` was set already before the current process start. An earlier process then started after
+    /// the loss of the page cache, but missed it, because it never opened the log.
     ///
-    /// The reboot lost the page cache, and no recovery has handled that yet. So the log may lack records, even if there
-    /// was no reboot between the previous process and this one.
+    /// No recovery has handled that loss yet. So the log may lack records, even if there was no reboot between the
+    /// previous process and this one.
     pub missed_loss: bool,
     /// The log start offset, or `None` if none is recorded and the log starts with its first segment.
     pub log_start: Option<Offset>,
@@ -83,8 +84,10 @@ impl ProcessStarts {
     }
 }
 
-/// Whether the page cache may have gone between two starts. Earlier releases did not name the mount, which follows a
-/// space, so only the rest of their boot id can be compared.
+/// Whether the page cache may have been lost between two starts.
+///
+/// A boot id has the form `BOOT/FILESYSTEM MOUNT`, and a change of any part counts. Earlier releases wrote no mount, so
+/// their boot id is compared with the part before the space.
 fn has_lost_cache(earlier: &ProcessStart, later: &ProcessStart) -> bool {
     earlier.boot_id != later.boot_id && later.boot_id.split(' ').next() != Some(&earlier.boot_id)
 }
@@ -148,19 +151,21 @@ impl State {
     }
 
     fn add_start(&mut self, start: &ProcessStart) {
-        let rebooted = self.starts.last().is_some_and(|last| has_lost_cache(last, start));
-        // The mount, which follows a space, can change although the page cache stays.
-        let boot = |start: &ProcessStart| start.boot_id.split(' ').next().map(str::to_owned);
-        let is_cache_empty = self.starts.last().is_some_and(|last| boot(last) != boot(start));
+        let is_cache_possibly_lost = self.starts.last().is_some_and(|last| has_lost_cache(last, start));
+        // The mount can change although the page cache stays. Only the rest of the boot id proves a loss.
+        let without_mount = |start: &ProcessStart| start.boot_id.split(' ').next().map(str::to_owned);
+        let is_cache_certainly_lost =
+            self.starts.last().is_some_and(|last| without_mount(last) != without_mount(start));
         for partition in self.partitions.values_mut() {
             partition.missed_loss = partition.lost_cache;
-            partition.lost_cache |= rebooted;
+            partition.lost_cache |= is_cache_possibly_lost;
             // A reboot clears the suspect flag: the page cache is empty, so all data that reads back is on the disk.
-            partition.suspect &= !is_cache_empty;
+            partition.suspect &= !is_cache_certainly_lost;
         }
         let restoration = restoration_of(start.incarnation);
         if self.starts.last().is_some_and(|last| restoration_of(last.incarnation) < restoration) {
-            // The copy may know a peer by a start so old that the peer no longer lists it, and would refuse the peer.
+            // The data directory was restored from an older copy of itself. That copy may know a peer by a start so old
+            // that the peer no longer lists it. This broker would then refuse the peer.
             self.seen.clear();
         }
         self.starts.push(start.clone());
