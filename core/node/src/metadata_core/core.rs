@@ -68,13 +68,16 @@ pub struct MetadataCore {
     registered: bool,
     /// Whether the core has published its first image and started this broker's replicas.
     serving: bool,
+    /// The answers that are held back until the other reachable brokers have applied their change.
     spread: AwaitingPropagation,
+    /// The answers that are then held back until the partitions that their command created have leaders.
     awaited: AwaitingLeaders,
     /// Newly created local replicas that have no leader yet. When the core holds back the answer to the command that
     /// created a partition, it moves the partition from here to `awaited`.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: RetiringReplicas,
+    /// The local logs whose partition the metadata neither list nor have deleted. They stay on the disk.
     unknown: UnknownLogs,
     /// The partition of each pending `FinishReassignment` command, by the command's ticket.
     finishing: BTreeMap<u64, TopicPartition>,
@@ -179,11 +182,12 @@ impl MetadataCore {
     fn run(&mut self, now: Now, event: Event, out: &mut Vec<MetadataEffect>) {
         let mut effects = Vec::new();
         self.log.step(now.instant, event, &mut effects);
-        let mut early = Vec::new();
+        // Always empty, except in the mutation test that reports writes as durable before they are.
+        let mut premature_tokens = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Persist { token, records, snapshot } => {
-                    early.extend(counts_at_once().then_some(token));
+                    premature_tokens.extend(counts_at_once().then_some(token));
                     out.push(MetadataEffect::Persist { token, records: bytes(records), snapshot: snapshot.map(bytes) });
                 }
                 Effect::Replace { token, snapshot } => {
@@ -200,7 +204,7 @@ impl MetadataCore {
                 }
             }
         }
-        for token in early {
+        for token in premature_tokens {
             self.run(now, Event::Persisted { token }, out);
         }
     }
@@ -270,10 +274,11 @@ impl MetadataCore {
         let mut allowed = Vec::new();
         self.retiring.filter(&before, changes, self.broker, &mut allowed);
         self.retiring.forget_deleted(&self.image, &mut allowed);
-        self.follow(allowed, out);
+        self.emit_replica_changes(allowed, out);
     }
 
-    fn follow(&mut self, changes: Vec<MetadataEffect>, out: &mut Vec<MetadataEffect>) {
+    /// Passes `changes` of local replicas on to `out`, and notes which new replicas still need their first leader.
+    fn emit_replica_changes(&mut self, changes: Vec<MetadataEffect>, out: &mut Vec<MetadataEffect>) {
         for change in changes {
             let gone = match &change {
                 MetadataEffect::CreateReplica { partition, .. } => {
@@ -288,7 +293,7 @@ impl MetadataCore {
             // The local replica is being deleted or retired, so stop holding back any answer that waits for its first
             // leader.
             if let Some(partition) = gone {
-                self.led(partition, out);
+                self.stop_awaiting_leader(partition, out);
             }
         }
     }
@@ -302,7 +307,7 @@ impl MetadataCore {
         {
             let mut created = Vec::new();
             replicas::create_one(&self.image, partition, part, &mut created);
-            self.follow(created, out);
+            self.emit_replica_changes(created, out);
         }
     }
 
@@ -338,7 +343,8 @@ impl MetadataCore {
         }
     }
 
-    fn led(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
+    /// Called when `partition` has a leader, or its local replica goes away. Sends an answer that waited only for it.
+    fn stop_awaiting_leader(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         self.fresh.remove(&partition);
         self.awaited.led(partition, out);
     }
@@ -389,9 +395,12 @@ impl MetadataCore {
         // continue. After any other failure, the entry may or may not be on the disk, although it was never published.
         // Later entries must not be appended after it, so the log stops until the process restarts.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
-        let passes = error.is_full() || matches!(error, DiskError::NoDescriptor { .. });
-        let event = if passes { Event::Refused { token } } else { Event::Poisoned };
+        let is_temporary = error.is_full() || matches!(error, DiskError::NoDescriptor { .. });
+        let event = if is_temporary { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);
+        // A broker that is not serving yet waits for its registration, which the journal may not take for a long time.
+        // Reads need no registration, so the broker starts its replicas now. But without a cluster there is nothing to
+        // serve, and a restored broker must still wait (see `start`).
         if !self.serving && !self.image.cluster_id().is_empty() && !self.is_restored() {
             self.serve(out);
         }
@@ -433,7 +442,7 @@ impl Core for MetadataCore {
             MetadataEvent::PeerMessage { from, bytes } => self.peer_message(now, from, &bytes, out),
             MetadataEvent::BrokerUp(peer) => self.run(now, Event::SessionUp(peer), out),
             MetadataEvent::BrokerDown(broker) => self.run(now, Event::SessionDown(broker), out),
-            MetadataEvent::ReplicaLed { partition } => self.led(partition, out),
+            MetadataEvent::ReplicaLed { partition } => self.stop_awaiting_leader(partition, out),
             MetadataEvent::TargetReached { partition: TopicPartition { topic, partition }, epoch, voters } => {
                 self.reached(now, FinishReassignment { topic, partition, epoch, voters }, out);
             }
