@@ -1,8 +1,11 @@
-//! A cause of ill health that a broker words itself. The others only pass it on, so they need not know its kind.
+//! A problem that a broker reports for the cluster's health, as finished text.
+//!
+//! The reporting broker writes the summary and the advice. Other brokers only pass them on, so they need not know this
+//! kind of problem.
 
 use serde::{Deserialize, Serialize};
 
-/// A problem with a broker's certificates, keys or pools.
+/// A problem that one broker reports, for example with its certificates, keys or pools.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Concern {
@@ -12,31 +15,34 @@ pub struct Concern {
     pub summary: String,
     /// The steps that would help.
     pub advice: String,
-    /// Whether nothing has failed yet.
+    /// Whether this is only a warning. Nothing has failed yet, so the problem leaves the cluster healthy.
     pub is_note: bool,
-    /// Its meaning for the stop of a broker.
+    /// The harm that a restart of a broker would do while the problem lasts.
     pub restart: Restart,
     /// A topic that the summary names as `Topic:NAME`. Not every user may see it.
     pub topic: Option<String>,
 }
 
-/// The meaning of a [`Concern`] for the stop of a broker.
+/// The harm that a restart of a broker would do while a [`Concern`] lasts.
+///
+/// Open connections outlast their certificates, and a running broker keeps the contents of files that it has read. So
+/// some faults show only after a restart. The check whether a broker may stop reads this value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Restart {
-    /// Connections that end with the reporting broker may not open again.
+    /// If the reporting broker restarts, its connections may not open again. This does not forbid the stop.
     Risky,
-    /// The reporting broker would not start again.
+    /// If the reporting broker stops, it will not start again.
     Fails,
-    /// The reporting broker gets no new sessions, whichever broker restarts.
+    /// The reporting broker cannot open new sessions with its peers. So it loses a session if either side restarts.
     LosesPeers,
-    /// It has none.
+    /// A restart does no harm. A variant that this release does not know is read as this one.
     #[default]
     #[serde(other)]
     Unaffected,
 }
 
 impl Concern {
-    /// A failure that has no meaning for a stop.
+    /// Returns a failure (not only a warning) that a restart would not make worse.
     #[must_use]
     pub fn new(kind: &str, summary: String, advice: &str) -> Self {
         Self { kind: kind.to_owned(), summary, advice: advice.to_owned(), ..Self::default() }
