@@ -51,31 +51,37 @@ impl LeaderRacks {
     }
 
     /// The partition's target replicas in the racks.
-    pub fn replicas<'a>(&'a self, known: &'a Assignment) -> impl Iterator<Item = BrokerId> + 'a {
-        known.target_replicas().iter().copied().filter(|id| self.has(*id))
+    pub fn replicas<'a>(&'a self, assignment: &'a Assignment) -> impl Iterator<Item = BrokerId> + 'a {
+        assignment.target_replicas().iter().copied().filter(|id| self.has(*id))
     }
 
     /// Whether `broker` is outside the racks, although the partition has a replica in them.
     #[must_use]
-    pub fn passes_over(&self, known: &Assignment, broker: BrokerId) -> bool {
-        !self.has(broker) && self.replicas(known).next().is_some()
+    pub fn passes_over(&self, assignment: &Assignment, broker: BrokerId) -> bool {
+        !self.has(broker) && self.replicas(assignment).next().is_some()
     }
 
-    /// The preferred leader of each partition of `topic`. That is its first replica, unless the racks pass over that
-    /// one. Then a replica in the racks is drawn by lot, and as few lots are overruled as make the brokers even.
+    /// The preferred leader of each partition of `topic`, chosen in three steps:
     ///
-    /// So a move changes the leaders of few other partitions, and of none in another topic.
+    /// 1. A partition keeps its first replica, unless that one is outside the racks and another one is in them.
+    /// 2. Each other partition draws one of its replicas in the racks, by a hash that is the same on every broker.
+    /// 3. A drawn leader gives way if another replica in the racks leads at least two partitions fewer of this topic.
+    ///    This step repeats until nothing changes.
+    ///
+    /// So the move of one partition changes the leaders of few other partitions, and of none in another topic.
     #[must_use]
     pub fn leaders(&self, topic: &Topic) -> Vec<Option<BrokerId>> {
-        let first = |known: &Assignment| known.target_replicas().first().copied();
-        let kept = |known| first(known).filter(|id| !self.passes_over(known, *id));
+        let first = |assignment: &Assignment| assignment.target_replicas().first().copied();
+        let kept = |assignment| first(assignment).filter(|id| !self.passes_over(assignment, *id));
         let mut leaders: Vec<_> = topic.partitions.iter().map(kept).collect();
-        let open: Vec<usize> = (0..leaders.len()).filter(|at| leaders[*at].is_none()).collect();
-        for &at in &open {
-            let lot =
+        // The numbers of the partitions that draw their leader.
+        let drawing: Vec<usize> = (0..leaders.len()).filter(|at| leaders[*at].is_none()).collect();
+        for &at in &drawing {
+            let hash =
                 |id: &BrokerId| Random::seed(&[ByName::hash(&topic.name), at as u64, id.0.cast_unsigned().into()]);
-            leaders[at] = self.replicas(&topic.partitions[at]).min_by_key(lot);
+            leaders[at] = self.replicas(&topic.partitions[at]).min_by_key(hash);
         }
+        // The number of partitions of this topic that each broker in the racks leads.
         let mut counts: BTreeMap<BrokerId, usize> = self.brokers.iter().map(|id| (*id, 0)).collect();
         for id in leaders.iter().flatten() {
             counts.entry(*id).and_modify(|count| *count += 1);
@@ -83,9 +89,10 @@ impl LeaderRacks {
         // Each change lowers the sum of the squared counts, so the loop ends.
         let mut has_changed = true;
         while std::mem::take(&mut has_changed) {
-            for &at in &open {
-                let least = self.replicas(&topic.partitions[at]).min_by_key(|id| counts[id]);
-                let Some((from, to)) = leaders[at].zip(least).filter(|(from, to)| counts[to] + 1 < counts[from]) else {
+            for &at in &drawing {
+                let least_loaded = self.replicas(&topic.partitions[at]).min_by_key(|id| counts[id]);
+                let Some((from, to)) = leaders[at].zip(least_loaded).filter(|(from, to)| counts[to] + 1 < counts[from])
+                else {
                     continue;
                 };
                 counts.entry(from).and_modify(|count| *count -= 1);

@@ -32,12 +32,16 @@ pub fn canonical_host(host: &str) -> Cow<'_, str> {
     ip_address(host).map_or(Cow::Borrowed(host), |address| Cow::Owned(address.to_string()))
 }
 
-/// Returns `host` as an ACL or a quota stores it. An address keeps its spelling, since tools compare texts. But a
-/// broker of an earlier release would match no client with that, and so ignore a DENY.
+/// Returns `host` as an ACL or a quota stores it.
+///
+/// An IP address keeps the spelling in which it was given, since tools compare the text that they read back with their
+/// own. But a broker of an earlier release recognizes only the usual spelling. With any other, the ACL would apply to
+/// no client there, and a DENY would be ignored. So the usual spelling is stored until the cluster is upgraded.
 #[must_use]
 pub fn stored_host(membership: &Membership, host: &str) -> String {
-    let is_kept = membership.supports(Feature::DerivedSettings) && ip_address(host).is_some();
-    if is_kept { host.to_owned() } else { canonical_host(host).into_owned() }
+    // The rule has no feature of its own. It uses `DerivedSettings`, since brokers with that one know all spellings.
+    let keeps_spelling = membership.supports(Feature::DerivedSettings) && ip_address(host).is_some();
+    if keeps_spelling { host.to_owned() } else { canonical_host(host).into_owned() }
 }
 
 /// Returns `entity` with the usual spelling of its address.
