@@ -71,28 +71,37 @@ pub struct Origin {
     pub slice: Slice,
 }
 
-/// The manifest of an [`Origin`], and the first name that it leaves behind.
+/// The manifest of an [`Origin`]: a manifest from the store, truncated to the records that the restore takes.
 struct Cut {
     manifest: Manifest,
+    /// The objects that `manifest` lists.
     entries: Vec<Entry>,
+    /// From this name on, objects may have records that the restore leaves behind.
     first_left: Name,
 }
 
 #[allow(clippy::missing_errors_doc, reason = "each method fails as RestoreError describes")]
 impl Archive<'_> {
     /// Describes the records within `reach`. The second result is the first object of them that is missing or corrupt.
-    /// A flaw counts only after a listing with the probe `nonce`, since a later manifest may explain it.
+    ///
+    /// A listing of the store can lag, and so hide a later manifest that explains such a flaw. There are two ways to
+    /// get a better listing. A takeover has a `nonce`: it puts an empty *probe* object with that number in its name,
+    /// and lists until the probe shows. A copy has no `nonce` and must write nothing, so it merges several listings.
+    ///
+    /// The first attempt uses a plain listing. If it finds a flaw, or objects without a manifest, a second attempt with
+    /// the better listing decides. A failure of the store ends the search at once.
     pub fn origin(
         self,
         partition_path: &PartitionPath,
         reach: RestoreRange,
         nonce: Option<u64>,
     ) -> Result<(Origin, Option<RestoreError>), RestoreError> {
-        let find = |list: &dyn Fn(&str) -> Result<Vec<ListedObject>, RestoreError>| {
+        // One attempt, which finds the manifests with `list`.
+        let attempt = |list: &dyn Fn(&str) -> Result<Vec<ListedObject>, RestoreError>| {
             let (origin, cut) =
                 match again_if_missing(|| self.cut(partition_path, reach, &names(&list(&partition_path.manifests())?)))
                 {
-                    // A copy of a point needs no later manifest.
+                    // A copy of a point needs no later manifest, so it tries again without the listed names.
                     Err(RestoreError::Missing(_) | RestoreError::Corrupt(..))
                         if nonce.is_none() && !matches!(reach, RestoreRange::Uploaded(_)) =>
                     {
@@ -105,13 +114,14 @@ impl Archive<'_> {
                 verified => Ok((origin, verified.err())),
             }
         };
+        // A copy of all uploaded records skips the plain listing: an outdated manifest would show no flaw.
         if nonce.is_none() && matches!(reach, RestoreRange::Uploaded(_)) {
-            return find(&|folder| self.list_probed(folder, None));
+            return attempt(&|folder| self.list_probed(folder, None));
         }
-        match find(&|folder| self.list(folder)) {
+        match attempt(&|folder| self.list(folder)) {
             Ok((origin, None)) if !origin.lacks_manifest => Ok((origin, None)),
             Err(error @ RestoreError::Store(_)) => Err(error),
-            _ => find(&|folder| self.list_probed(folder, nonce)),
+            _ => attempt(&|folder| self.list_probed(folder, nonce)),
         }
     }
 
@@ -164,56 +174,67 @@ impl Archive<'_> {
         })
     }
 
-    /// `names` are the partition's claims and manifests.
+    /// Chooses the manifest that `reach` asks for, and truncates it to the offsets `start..end` that the restore takes.
+    /// `names` are the partition's claims and manifests. Nothing is written.
+    ///
+    /// Two manifests matter, which may be the same one. The *chosen* one lists the objects to restore. The *newest* one
+    /// shows which records were deleted or uploaded since.
     fn cut(
         self,
         partition_path: &PartitionPath,
         reach: RestoreRange,
         names: &[Name],
     ) -> Result<(Origin, Cut), RestoreError> {
-        let greatest = |below| names.iter().copied().rfind(|name| !name.is_claim() && name.epoch < below);
-        let newest_name = greatest(LeaderEpoch::MAX);
+        let newest_before_epoch = |below| names.iter().copied().rfind(|name| !name.is_claim() && name.epoch < below);
+        let newest_name = newest_before_epoch(LeaderEpoch::MAX);
         let newest = newest_name.map(|name| self.manifest(partition_path, name)).transpose()?.unwrap_or_default();
-        let (name, end, undecided, needed) = match reach {
-            RestoreRange::Uploaded(below) => (greatest(below).or(newest_name), Offset::MAX, None, Offset::MAX),
+        // See `RestoreRange::Point` for `undecided` and `needed`.
+        let (chosen_name, wanted_end, undecided, needed) = match reach {
+            RestoreRange::Uploaded(below) => {
+                (newest_before_epoch(below).or(newest_name), Offset::MAX, None, Offset::MAX)
+            }
             RestoreRange::Point { manifest, end, undecided, needed } => (Some(manifest), end, undecided, needed),
             RestoreRange::Nothing => (None, 0, None, 0),
         };
-        let whole = match name {
+        let chosen = match chosen_name {
             Some(name) if Some(name) != newest_name => self.manifest(partition_path, name)?,
             Some(_) => newest.clone(),
             None => Manifest::default(),
         };
-        let end = end.min(whole.end());
-        let start = newest.log_start.min(needed).max(whole.log_start).min(end);
-        let undecided = undecided.or(whole.undecided).map(|offset| offset.clamp(start, end));
-        let mut error = None;
-        let read = &mut |page: &Page| {
+        let end = wanted_end.min(chosen.end());
+        // Records that were deleted since the chosen manifest stay deleted, except those from `needed` on.
+        let start = newest.log_start.min(needed).max(chosen.log_start).min(end);
+        let undecided = undecided.or(chosen.undecided).map(|offset| offset.clamp(start, end));
+        // The functions of `edit` only return `None` if a page cannot be read, so the cause is kept here.
+        let mut read_error = None;
+        let read_page = &mut |page: &Page| {
             let entries = self.decode(partition_path.data(page.name), None, |bytes| page.decode(bytes));
-            entries.map_err(|cause| error = Some(cause)).ok()
+            entries.map_err(|cause| read_error = Some(cause)).ok()
         };
-        let kept = edit::keep(&whole, start..end, read);
-        // If all records of the point are deleted, so may be the page with its end.
+        let kept = edit::keep(&chosen, start..end, read_page);
+        // The restore leaves the records from this offset on behind: those of open transactions, and those after the
+        // end. If all records of the point are deleted, the page with its end may be gone too, and must not be read.
         let left_from = if start == end { end.max(newest.log_start) } else { undecided.unwrap_or(end) };
-        let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, left_from, read)) else {
-            return Err(error.unwrap_or_else(|| RestoreError::Missing(partition_path.objects())));
+        let Some((kept, first_left)) = kept.zip(edit::first_above(&chosen, left_from, read_page)) else {
+            return Err(read_error.unwrap_or_else(|| RestoreError::Missing(partition_path.objects())));
         };
         let unexplained = newest.unexplained.clone();
         let anchors = newest.anchors.clone();
         let manifest = Manifest { log_start: start, undecided, unexplained, anchors, ..kept };
-        let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
+        let name_after_chosen =
+            chosen_name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
         let entries = self.entries(partition_path, &manifest)?;
-        // A later restore has added markers and fillers.
-        let restored = newest.epochs.iter().find(|mark| mark.start >= end && is_restore_epoch(mark.epoch));
-        let uploaded = restored.map_or_else(|| newest.end(), |mark| mark.start);
+        // A later restore adds markers and fillers. The records that count as `later` end where its epoch begins.
+        let later_restore = newest.epochs.iter().find(|mark| mark.start >= end && is_restore_epoch(mark.epoch));
+        let uploaded_end = later_restore.map_or_else(|| newest.end(), |mark| mark.start);
         let origin = Origin {
             claimed: names.last().map_or(0, |last| last.epoch),
-            later: (uploaded - end.max(newest.log_start)).max(0),
+            later: (uploaded_end - end.max(newest.log_start)).max(0),
             lacks_manifest: newest_name.is_none() && self.has_objects(partition_path)?,
-            slice: Slice { manifest: name, offsets: start..end, undecided },
+            slice: Slice { manifest: chosen_name, offsets: start..end, undecided },
             ..describe(start..end, &entries)
         };
-        Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(after) }))
+        Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(name_after_chosen) }))
     }
 
     /// Whether a copy finds all records of `slice`, with later objects in place of lost ones.
