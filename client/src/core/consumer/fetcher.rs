@@ -75,7 +75,7 @@ impl ConsumerCore {
         }
         if let Some(broker) = broker {
             let session = self.sessions.entry(broker).or_default();
-            session.file(now, slot, is_wanted, reader.fetching.is_none());
+            session.set_wanted(now, slot, is_wanted, reader.fetching.is_none());
             session.at_leader_until = session.at_leader_until.max(reader.at_leader_until);
             put(&mut session.followed, slot, leader != source);
         } else if is_wanted {

@@ -30,9 +30,10 @@ pub(super) struct Session {
     pub(super) wanted: BTreeSet<Slot>,
     /// The partitions that the broker fetches.
     pub(super) known: BTreeSet<Slot>,
-    /// The partitions of which the next fetch has to tell.
+    /// The partitions that the next fetch must name or forget, because the broker has outdated facts about them.
     changed: BTreeSet<Slot>,
-    /// The partitions that are not wanted for now, and since when the last of them is.
+    /// `held.0` has the partitions of this broker that are not wanted for now, but are expected back. `held.1` is the
+    /// time at which a partition was last added to them.
     held: (BTreeSet<Slot>, Instant),
     /// The partitions of which the broker is a follower.
     pub(super) followed: BTreeSet<Slot>,
@@ -57,8 +58,11 @@ impl Changes {
 }
 
 impl Session {
-    /// Files a partition of this broker. It `has_moved` if the broker does not have its position.
-    pub(super) fn file(&mut self, now: Instant, slot: Slot, is_wanted: bool, has_moved: bool) {
+    /// Puts a partition of this broker into `wanted` if it `is_wanted`, and otherwise into `held`. `has_moved` tells
+    /// that the broker does not have the partition's current position.
+    pub(super) fn set_wanted(&mut self, now: Instant, slot: Slot, is_wanted: bool, has_moved: bool) {
+        // `put` inserts the slot if its last argument is true, and otherwise removes it. It returns whether the set has
+        // changed.
         if put(&mut self.wanted, slot, is_wanted) || (is_wanted && has_moved) {
             self.changed.insert(slot);
         }
@@ -89,15 +93,17 @@ impl Session {
         if self.held.0.is_empty() { longest } else { (now.since(self.held.1) / 2).max(LEAST_WAIT).min(longest) }
     }
 
-    /// Returns the contents of the next fetch, and takes it for sent.
-    pub(super) fn take_changes(&mut self, opens: bool) -> Changes {
+    /// Returns the contents of the next fetch, and updates the session as if that fetch were sent.
+    ///
+    /// A fetch that names all partitions asks the broker for a new session if `opens_session`, and otherwise for none.
+    pub(super) fn take_changes(&mut self, opens_session: bool) -> Changes {
         let changed = std::mem::take(&mut self.changed);
         if std::mem::take(&mut self.needs_all) || self.id == 0 {
             self.known.clone_from(&self.wanted);
             self.topics.clear();
             self.epoch = OPEN_EPOCH;
             let id = self.id;
-            let epoch = if opens { OPEN_EPOCH } else { SESSIONLESS_EPOCH };
+            let epoch = if opens_session { OPEN_EPOCH } else { SESSIONLESS_EPOCH };
             return Changes { id, epoch, named: self.wanted.iter().copied().collect(), forgotten: Vec::new() };
         }
         let (named, mut forgotten): (Vec<_>, Vec<_>) = changed.into_iter().partition(|it| self.wanted.contains(it));
