@@ -12,6 +12,7 @@ use millrace_services::history::{Scrape, write_series};
 /// The unit of the processor times in `/proc`, which is the same on every Linux of today.
 const TICKS_PER_SECOND: f64 = 100.0;
 
+/// Appends series to `out` in Prometheus's text format. `metrics` has the kind, labels and help text of each name.
 struct Text<'a> {
     out: &'a mut String,
     metrics: Vec<Metric>,
@@ -23,7 +24,14 @@ impl Text<'_> {
         self.write_keyed(name, series.into_iter().map(|(label, value)| (None, label, value)));
     }
 
-    /// The same for any labels. A series with several begins with their text up to the last equals sign.
+    /// Writes the series of a metric with any number of labels. Each series is `(prefix, label_value, value)`, and
+    /// becomes the line `name{prefix="label_value"} value`.
+    ///
+    /// - With at most one label, `prefix` is `None`, and the label's name comes from the metric.
+    /// - With several labels, `prefix` is the finished text of all but the last one, followed by the last one's name.
+    ///   So the prefix `pool="keys",owner` gives `name{pool="keys",owner="User:a"} 7`.
+    ///
+    /// Only `label_value` is escaped, so text from a client must not be part of `prefix`.
     fn write_keyed(
         &mut self,
         name: &str,
@@ -33,12 +41,12 @@ impl Text<'_> {
             return;
         };
         // Writing to a string does not fail.
-        for (at, (key, label, value)) in series.enumerate() {
+        for (at, (prefix, label_value, value)) in series.enumerate() {
             if at == 0 {
                 let kind = if *kind == Kind::Counter { "counter" } else { "gauge" };
                 let _ = write!(self.out, "\n# HELP {name} {doc}\n# TYPE {name} {kind}\n");
             }
-            write_series(self.out, name, key.as_deref().unwrap_or(labels), label.as_ref(), &value);
+            write_series(self.out, name, prefix.as_deref().unwrap_or(labels), label_value.as_ref(), &value);
         }
     }
 
@@ -78,6 +86,7 @@ fn pools(pools: &[PoolState], text: &mut Text<'_>) {
     each(names::memory::POOL_REFUSALS, |pool| pool.usage.refusals);
     let largest = pools.iter().filter_map(|pool| {
         let (owner, held) = pool.usage.largest.as_ref()?;
+        // This metric has two labels. `write_keyed` completes the second one with `="OWNER"`.
         Some((Some(format!("pool=\"{}\",owner", pool.kind.name())), owner.to_string(), held))
     });
     text.write_keyed(names::memory::POOL_LARGEST_OWNER, largest);
