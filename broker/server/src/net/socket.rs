@@ -3,6 +3,9 @@
 //! The connection's actor does all reading and writing during its turns. A helper task only waits until the socket is
 //! ready, and wakes the actor. So a request that arrives while the arbiter is busy is read, handled and answered with a
 //! single wake-up.
+//!
+//! A client that holds memory which others need must keep a *pace*: it must send its request, or read its responses, at
+//! a minimum rate. Otherwise it is disconnected. The module `reserved` has the rates and the accounts of that memory.
 
 mod encrypted;
 mod reserved;
@@ -78,13 +81,16 @@ pub(crate) struct Socket {
     tls: OnceCell<Box<RefCell<TlsState>>>,
     /// Whether the client has yet to log in.
     restricted: Cell<bool>,
+    /// The memory that is reserved for the requests and responses of this client.
     reserved: RefCell<SocketMemory>,
     clock: Clock,
     /// Whether a request has got the memory for which it waited, and the actor does not know that yet.
     has_memory: Cell<bool>,
-    /// Whether the client holds memory, and must keep a pace.
+    /// Whether the actor is woken every [`PROGRESS_CHECK_INTERVAL`]. It then checks the client's pace, reads again
+    /// after a pause, or ends a waiting fetch whose memory others need.
     is_measured: Cell<bool>,
-    /// Whether nothing is read until the next check of the pace.
+    /// Whether nothing is read until the next such check. A fetch was answered early for lack of memory, and the client
+    /// would repeat it at once.
     is_paused: Cell<bool>,
     /// Whether the client has left in the middle of a request that waits for memory.
     has_left: Cell<bool>,
@@ -269,6 +275,7 @@ impl Socket {
     pub(crate) fn enqueue(&self, frame: Frame) {
         self.out_bytes.set(self.out_bytes.get() + frame.len());
         self.out.borrow_mut().extend(frame.into_chunks());
+        // `queued` caches the memory of the queued responses, which must now be counted again.
         self.reserved.borrow_mut().queued = None;
     }
 
@@ -285,9 +292,12 @@ impl Socket {
                 return;
             }
             if self.clock.instant() >= turn_end {
+                // The turn is over. The remaining responses wait for the next one, if there is memory to keep them.
                 if self.keep_responses() {
                     return;
                 }
+                // There is none, and the client could be closed for responses that do not fit, although it reads them.
+                // So the writing goes on without a deadline, until all is written or the kernel takes no more.
                 turn_end = Instant::NEVER;
             }
         }
@@ -311,6 +321,8 @@ impl Socket {
     /// Sends a large chunk from its file if it has one. Otherwise writes the chunks before the next large one.
     fn write_piece(&self, out: &VecDeque<Bytes>) -> io::Result<usize> {
         if let Some(chunk) = out.front().filter(|chunk| chunk.len() >= LARGE_CHUNK) {
+            // The inner division gives the fewest pieces of at most `2 * LARGE_CHUNK` bytes, and the outer one makes
+            // them equally long. So the last piece is still a large chunk, and needs no copy either.
             let piece = &chunk[..chunk.len().div_ceil(chunk.len().div_ceil(2 * LARGE_CHUNK))];
             let sent = self.stream.try_io(Interest::WRITABLE, || send_mapped(self.stream.as_fd(), piece))?;
             if sent > 0 {
