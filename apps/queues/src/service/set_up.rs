@@ -2,6 +2,13 @@
 //!
 //! If share consumers have started first, their plain share group becomes the queue. Its offsets never move back, since
 //! finished jobs would run again. The dead-letter topic gets a retention of 30 days, unless a topic rule forbids that.
+//!
+//! - A *guard* is a setting that makes the brokers refuse changes which would drop jobs or break their order. The topic
+//!   has `queue.guard.enable`, and the group has `share.guard.enable`. A forced change switches the guard off for a
+//!   moment.
+//! - To *bind* a topic is to add the queue to its setting `queue.names`, so that retention spares unfinished jobs.
+//!
+//! Both exist only once the cluster supports `Feature::SlowJobs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -109,8 +116,14 @@ async fn create_topic(
     Ok(true)
 }
 
-/// With `force`, switches `guard` off in `changes`. Returns the changes that give it its `old` value again.
-fn lift(guard: &str, force: bool, old: Option<&BTreeMap<String, String>>, changes: &mut Changes) -> Option<Changes> {
+/// With `force`, adds to `changes` that the setting `guard` is false, and returns the changes to make afterwards.
+/// Those give the guard the value that `changes` had for it, or else its `old` one. Without `force`, returns `None`.
+fn switch_guard_off(
+    guard: &str,
+    force: bool,
+    old: Option<&BTreeMap<String, String>>,
+    changes: &mut Changes,
+) -> Option<Changes> {
     force.then(|| {
         let wanted = changes.insert(guard.to_owned(), Some("false".to_owned()));
         Changes::from([(guard.to_owned(), wanted.unwrap_or_else(|| old?.get(guard).cloned()))])
@@ -130,8 +143,8 @@ async fn configure_topic(caller: &Caller, name: &str, mut changes: Changes, forc
     if changes.is_empty() {
         return Ok(());
     }
-    let again = lift(QUEUE_GUARD_ENABLE.name, force, old, &mut changes);
-    for changes in [changes].into_iter().chain(again) {
+    let reset_guard = switch_guard_off(QUEUE_GUARD_ENABLE.name, force, old, &mut changes);
+    for changes in [changes].into_iter().chain(reset_guard) {
         alter_topic(caller, name, changes).await.map_err(name_force)?;
     }
     Ok(())
@@ -140,18 +153,19 @@ async fn configure_topic(caller: &Caller, name: &str, mut changes: Changes, forc
 /// Creates or changes the topic of the jobs, and binds it if the caller may configure it.
 async fn set_up_topic(caller: &Caller, id: &str, name: &str, wanted: &NewQueue) -> Result<(), ServiceError> {
     let image = caller.node.directory.image();
-    let binds = image.membership().supports(Feature::SlowJobs);
+    let supports_binding = image.membership().supports(Feature::SlowJobs);
     let mut changes = Changes::from_iter(wanted.delayed.then(|| set(DELIVERY_MODE.name, "scheduled")));
     changes.extend(wanted.configs.clone().into_iter().filter(|(key, _)| topic_key(key).is_some()));
     let mut all = changes.clone();
-    all.extend(binds.then(|| set(QUEUE_NAMES.name, &escape_queue_name(id))));
+    all.extend(supports_binding.then(|| set(QUEUE_NAMES.name, &escape_queue_name(id))));
     if create_topic(caller, name, wanted.partitions.unwrap_or(-1), &all, false).await? {
         let topic = ConfigResource::Topic(name.to_owned());
-        return if binds { bind::mark_derived(caller, topic, QUEUE_NAMES.name).await } else { Ok(()) };
+        return if supports_binding { bind::mark_derived(caller, topic, QUEUE_NAMES.name).await } else { Ok(()) };
     }
-    configure_topic(caller, name, changes, wanted.force && binds).await?;
+    // A cluster without binding has no guard to switch off either.
+    configure_topic(caller, name, changes, wanted.force && supports_binding).await?;
     let is_settled = image.topic(name).is_some_and(|topic| topic.is_mirror() || is_bound(topic, id));
-    if binds && !is_settled && caller.may(Operation::AlterConfigs, ResourceType::Topic, name) {
+    if supports_binding && !is_settled && caller.may(Operation::AlterConfigs, ResourceType::Topic, name) {
         bind::edit(caller, name, id, ConfigOperationKind::Append).await?;
     }
     Ok(())
@@ -162,8 +176,9 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> Changes {
     let image = caller.node.directory.image();
     let layers = image.layers();
     let own = image.group_configs().get(id);
-    let legal = |dead_letter: char| {
-        if dead_letter.is_ascii_alphanumeric() || "._-".contains(dead_letter) { dead_letter } else { '_' }
+    // The dead-letter topic is named after the group, whose id may have characters that a topic's name must not have.
+    let legal = |character: char| {
+        if character.is_ascii_alphanumeric() || "._-".contains(character) { character } else { '_' }
     };
     let prefix = Some(layers.get(DEAD_LETTER_PREFIX)).filter(|prefix| !prefix.is_empty());
     let mut name: String = id.chars().map(legal).collect();
@@ -196,50 +211,57 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
     Box::pin(async move {
         caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
-        let read = counts(&caller, &id).await?;
-        if read.is_none() && is_of_other_type(&caller, &id).await? {
+        // The job counts of each partition that the group has read so far, or `None` if there is no such share group.
+        let counts_before = counts(&caller, &id).await?;
+        if counts_before.is_none() && is_of_other_type(&caller, &id).await? {
             let text = format!("{id} is a consumer group; choose another id for the queue");
             return Err(ServiceError::new(StatusCode::CONFLICT, "GROUP_ID_NOT_FOUND", text));
         }
-        let read = read.unwrap_or_default();
+        let counts_before = counts_before.unwrap_or_default();
         let image = caller.node.directory.image();
-        let name = topic_of(&image, &id, &wanted, &read)?;
+        let name = topic_of(&image, &id, &wanted, &counts_before)?;
         let mut changes = settings(&caller, &id, &wanted);
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
         check_order(&image, &id, &name, &wanted)?;
         let force = wanted.force && image.membership().supports(Feature::SlowJobs);
-        let again = lift(SHARE_GUARD_ENABLE.name, force, image.group_configs().get(&id), &mut changes);
+        let reset_guard =
+            switch_guard_off(SHARE_GUARD_ENABLE.name, force, image.group_configs().get(&id), &mut changes);
+        // The group's settings and the dead-letter topic, `target`, are only validated at first. Nothing changes yet.
         alter_group(&caller, &id, changes.clone(), true).await.map_err(name_force)?;
         let named = changes.get(DEAD_LETTER_TOPIC.name).cloned();
         let kept = || dead_letter_topic_name(&image, &id).filter(|target| may_know(&caller, target));
         let target = named.unwrap_or_else(kept).filter(|it| !it.is_empty());
-        let mut needed = Changes::from([set(TAKES_DEAD_LETTERS.name, "true")]);
+        let mut target_needs = Changes::from([set(TAKES_DEAD_LETTERS.name, "true")]);
         // A restore must not bring the jobs back without their dead letters.
         let tiers = wanted.value(REMOTE_STORAGE_ENABLE.name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-        needed.extend(tiers.then(|| set(REMOTE_STORAGE_ENABLE.name, "true")));
-        let configs = match &target {
-            Some(target) => check_target(&caller, &name, target, needed.clone()).await?,
+        target_needs.extend(tiers.then(|| set(REMOTE_STORAGE_ENABLE.name, "true")));
+        let new_target_configs = match &target {
+            Some(target) => check_target(&caller, &name, target, target_needs.clone()).await?,
             None => Changes::new(),
         };
+        // The changes follow in this order: the topic of the jobs, the dead-letter topic, the group's settings.
         set_up_topic(&caller, &id, &name, &wanted).await?;
         if let Some(target) = target {
-            if !create_topic(&caller, &target, 1, &configs, false).await? {
-                configure_topic(&caller, &target, needed, false).await?;
+            if !create_topic(&caller, &target, 1, &new_target_configs, false).await? {
+                configure_topic(&caller, &target, target_needs, false).await?;
             }
             if takes_over(&caller, &id, &name, &target) {
                 changes.insert(DEAD_LETTER_TOPIC.name.to_owned(), Some(target));
             }
         }
-        for changes in [changes].into_iter().chain(again) {
+        for changes in [changes].into_iter().chain(reset_guard) {
             alter_group(&caller, &id, changes, false).await?;
         }
         caller.changed(format!("set up queue {id} on topic {name}"));
-        begin(&caller, &id, &name, &read).await?;
+        begin(&caller, &id, &name, &counts_before).await?;
+        // The group's setting `share.topics` lists the topics of the queue.
         let mut names = BTreeSet::from([name.clone()]);
-        names.extend(read.iter().filter_map(|it| image.topic_by_id(it.partition.topic)).map(|it| it.name.to_string()));
+        names.extend(
+            counts_before.iter().filter_map(|it| image.topic_by_id(it.partition.topic)).map(|it| it.name.to_string()),
+        );
         let _the_brokers_repeat_it = bind::note_topics(&caller, &id, names).await;
         let mut queue = describe_queue(caller.clone(), id).await?;
-        let warnings = warnings(&caller, &image, &queue, &name, &read).await;
+        let warnings = warnings(&caller, &image, &queue, &name, &counts_before).await;
         queue.problems.extend(warnings);
         Ok(queue)
     })
@@ -265,7 +287,8 @@ fn check_order(image: &Image, id: &str, name: &str, wanted: &NewQueue) -> Result
     Ok(())
 }
 
-/// The surprises of a set-up on the topic `name`. `before` and `read` are the metadata and the group's state before it.
+/// The surprises of a set-up on the topic `name`. `before` is the metadata before the set-up, and `read` has the job
+/// counts of the partitions that the group had read until then.
 async fn warnings(caller: &Caller, before: &Image, queue: &Queue, name: &str, read: &[JobCounts]) -> Vec<String> {
     let image = caller.node.directory.image();
     let id = queue.id.as_str();
@@ -420,20 +443,21 @@ pub fn delete_queue(caller: Caller, id: String, options: QueueDeletion) -> Reply
         if !options.force {
             alter_group(&caller, &id, removal.clone(), true).await.map_err(name_force)?;
         }
-        // Once the group is gone, the guard takes all records for unfinished jobs.
-        let mut off = Changes::new();
+        // Once the group is gone, the guard would take all records for unfinished jobs, and refuse the removal of the
+        // settings. So `preparation` switches it off first. `rollback` undoes that if the group cannot be deleted.
+        let mut preparation = Changes::new();
         let is_guarded = image.is_queue(&id) && image.membership().supports(Feature::SlowJobs);
-        let mut again = lift(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut off);
-        if let Some(again) = &mut again {
+        let mut rollback = switch_guard_off(SHARE_GUARD_ENABLE.name, is_guarded, own, &mut preparation);
+        if let Some(rollback) = &mut rollback {
             // Without topics, no HTTP worker brings the group back.
-            off.insert(SHARE_TOPICS.name.to_owned(), Some(String::new()));
-            again.insert(SHARE_TOPICS.name.to_owned(), own.and_then(|own| own.get(SHARE_TOPICS.name)).cloned());
+            preparation.insert(SHARE_TOPICS.name.to_owned(), Some(String::new()));
+            rollback.insert(SHARE_TOPICS.name.to_owned(), own.and_then(|own| own.get(SHARE_TOPICS.name)).cloned());
         }
-        removal.extend(off.keys().map(|key| (key.clone(), None)));
-        alter_group(&caller, &id, off, false).await?;
+        removal.extend(preparation.keys().map(|key| (key.clone(), None)));
+        alter_group(&caller, &id, preparation, false).await?;
         // The group goes first. Without its settings, it would drop the jobs that it gives up.
         if exists && let Err(error) = delete_group(caller.clone(), id.clone()).await {
-            alter_group(&caller, &id, again.unwrap_or_default(), false).await?;
+            alter_group(&caller, &id, rollback.unwrap_or_default(), false).await?;
             if own.is_some_and(|own| derived::keys(own).contains(SHARE_TOPICS.name)) {
                 bind::mark_derived(&caller, ConfigResource::Group(id.clone()), SHARE_TOPICS.name).await?;
             }
