@@ -49,10 +49,9 @@ impl World {
     /// Sends a client's frame. `frame` includes the length prefix.
     pub(super) fn write(&mut self, seat: usize, connection: ConnectionId, frame: &Bytes) {
         let frame = frame.slice(4..);
-        if let Some(link) = self.link_of(seat, connection)
-            && !self.disturb_request(link, &frame)
-            && !self.disturb_key_request(link, &frame)
-        {
+        let Some(link) = self.link_of(seat, connection) else { return };
+        self.watch_share_request(&frame);
+        if !self.disturb_request(link, &frame) && !self.disturb_key_request(link, &frame) {
             self.disturb_share_request(link, &frame);
             self.send_up(link, Net::Up(link, frame));
         }

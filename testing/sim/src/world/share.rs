@@ -40,15 +40,17 @@ impl World {
             && (self.options.slow_jobs().is_none() || image.topic(JOBS).is_some())
     }
 
+    /// Tells the checker of a member that asks to close its share session.
+    pub(super) fn watch_share_request(&mut self, frame: &Bytes) {
+        if self.options.share.is_some() && is_of_share_session(frame) {
+            self.history.deliveries.closers.extend(closing_member(frame.clone()));
+        }
+    }
+
     /// In some cases, resets the connection of a share session's request, or moves the coordinator meanwhile.
     pub(super) fn disturb_share_request(&mut self, link: u64, frame: &Bytes) {
         let Some(own) = self.options.share else { return };
-        let key = frame.clone().try_get_i16().ok().and_then(|key| ApiKey::try_from(key).ok());
-        let is_of_session = matches!(key, Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge));
-        if is_of_session {
-            self.history.deliveries.closers.extend(closing_member(frame.clone()));
-        }
-        if !is_of_session || self.phase != Phase::Safety || !self.fault_rng.chance(own.disturb_percent) {
+        if !is_of_share_session(frame) || self.phase != Phase::Safety || !self.fault_rng.chance(own.disturb_percent) {
             return;
         }
         if self.fault_rng.chance(50) {
@@ -166,6 +168,11 @@ impl World {
             }
         })
     }
+}
+
+fn is_of_share_session(frame: &Bytes) -> bool {
+    let key = frame.clone().try_get_i16().ok().and_then(|key| ApiKey::try_from(key).ok());
+    matches!(key, Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge))
 }
 
 /// Returns the member id of a request that closes its share session. All versions begin with the same three fields.

@@ -36,7 +36,7 @@ const SHORT: &[(Profile, u64)] = &[
     (Profile::Degraded, 2),
     (Profile::Noise, 1),
     (Profile::Services, 4),
-    (Profile::Everything, 6),
+    (Profile::Everything, 7),
 ];
 
 fn run(seed: u64, profile: Profile) -> Report {
