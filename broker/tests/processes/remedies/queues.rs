@@ -85,7 +85,8 @@ pub(super) fn topics_of_queues(me: &mut Operator) {
     me.follow(&create(me, "--set share.auto.offset.reset=earliest"), "group reset-offsets");
     assert!(me.run(&format!("queue work {QUEUE} --max-jobs 1 -- cat"), 0).starts_with("skipped"));
 
-    me.run("topic alter --delete queue.names -- -j", 0);
+    // With its guard on, the broker would name the queue again within two seconds, by itself.
+    me.run("topic alter --set queue.guard.enable=false --delete queue.names -- -j", 0);
     me.follow(&me.awaits(&describe(), "Retention can delete"), "queue alter");
     me.awaits_end(&describe(), "Retention can delete");
 
