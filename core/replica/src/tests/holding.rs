@@ -132,6 +132,8 @@ fn a_hold_ends_with_the_leadership() {
 #[test]
 fn a_confirmation_needs_a_majority_but_no_committed_end() {
     let Leader { mut cluster, at } = Leader::of(3);
+    cluster.produce(at, batch(&["committed"]), Acks::All, Instant::NEVER);
+    cluster.run(200);
     for follower in (0..3).filter(|other| *other != at) {
         cluster.nodes[follower].hold = true;
     }
