@@ -135,6 +135,6 @@ mod tests {
         let reaches =
             |from, to| crates.affected_by(&[crates.named(from).unwrap()].into()).contains(crates.named(to).unwrap());
         assert!(reaches("raft", "broker") && reaches("raft", "sim") && reaches("kit", "server"));
-        assert!(!reaches("raft", "client") && !reaches("http", "sim") && !reaches("kit", "cli"));
+        assert!(!reaches("raft", "client") && !reaches("app-keys", "sim") && !reaches("kit", "cli"));
     }
 }
