@@ -16,6 +16,11 @@ fn command(root: &Path, arguments: &[&str]) -> Command {
     command
 }
 
+/// Returns the option for the profile in `XTASK_PROFILE`. `.ci/run` sets it, so that all its steps share one build.
+pub(crate) fn shared_profile() -> Option<String> {
+    std::env::var("XTASK_PROFILE").ok().map(|name| format!("--profile={name}"))
+}
+
 /// Runs cargo and shows its output.
 pub(crate) fn run(root: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<(), String> {
     let status = command(root, arguments).envs(environment.iter().copied()).status();

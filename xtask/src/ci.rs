@@ -74,14 +74,19 @@ pub(crate) fn form(root: &Path) -> Result<(), String> {
 
 /// Lints all code, with tests and examples. Cargo skips the crates that a change does not affect.
 pub(crate) fn clippy(root: &Path) -> Result<(), String> {
-    let command = ["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
-    step("clippy", || cargo::run(root, &command, &[]))
+    step("clippy", || clippy_of(root, &["--workspace", "--all-targets"]))
 }
 
 /// Checks that the binary compiles without the crates of `apps/`.
 fn without_applications(root: &Path) -> Result<(), String> {
-    let command =
-        ["clippy", "--quiet", "--locked", "-p", "millrace-broker", "--no-default-features", "--", "-D", "warnings"];
+    clippy_of(root, &["-p", "millrace-broker", "--no-default-features"])
+}
+
+fn clippy_of(root: &Path, selection: &[&str]) -> Result<(), String> {
+    let profile = cargo::shared_profile();
+    let mut command = [&["clippy", "--quiet", "--locked"], selection].concat();
+    command.extend(profile.as_deref());
+    command.extend(["--", "-D", "warnings"]);
     cargo::run(root, &command, &[])
 }
 

@@ -1,4 +1,4 @@
-//! Runs one short seed of each kind. The other tests of this program are ignored, since they need the profile `sim`.
+//! Runs one short seed of each kind. The other tests of this program are ignored, since they need optimization.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
 
