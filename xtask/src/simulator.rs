@@ -1,4 +1,4 @@
-//! Builds the optimized simulator, which is over ten times faster than that of `cargo test`.
+//! Builds the optimized simulator, which is many times faster than that of `cargo test`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -129,7 +129,7 @@ pub enum PartitionOp {
     /// Tell the end of the log, for a restore point or before a coordinator's read. Answered with
     /// [`PartitionAnswer::Point`] once that end is committed and a majority has confirmed the leader.
     Measure,
-    /// Prove that the leader has no successor. Answered like [`PartitionOp::Measure`], also while the end is not committed.
+    /// Prove that the leader has no successor. Answered like [`PartitionOp::Measure`], but waits for no commit.
     Confirm,
     /// Append no records of clients until the [`PartitionOp::Cut`]. Answered at once with [`PartitionAnswer::Point`].
     Hold {

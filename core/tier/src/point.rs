@@ -23,7 +23,7 @@ pub enum PointCall {
     Hold((u64, u32)),
     /// Ends the hold with this stamp, and measures the log unless a client has appended since.
     Cut(u64),
-    /// Like `Measure`, but the end need not be committed. A leader of 0.1.4 or earlier refuses it as an invalid request.
+    /// Like `Measure`, but the end need not be committed. To 0.1.4 and earlier, it is an invalid request.
     Confirm,
 }
 

@@ -1,6 +1,6 @@
 //! Runs the first seeds of each kind until they have reached its cases, and checks that two runs of one seed match.
 //!
-//! Without optimization that takes half an hour, so `cargo xtask sweeps` runs these tests in the profile `sim`.
+//! That takes too long without optimization, so `cargo xtask sweeps` runs these tests in the profile `sim`.
 
 use millrace_sim::invariant::jobs::JobCase;
 use millrace_sim::mutation;

@@ -4,8 +4,8 @@
 //! which are valid only at the offset that it names. The log refuses them anywhere else, so two writers can never both
 //! build on the same state.
 //!
-//! The simulator registers and reads schemas with `--services`. `tests/races.rs` lets three registry cores make all kinds
-//! of concurrent changes on a model of the log, with faults, and `losses.rs` beside it mixes losses with imports.
+//! The simulator registers and reads schemas with `--services`. `tests/races.rs` lets three registry cores make all
+//! kinds of concurrent changes on a model of the log, with faults, and `losses.rs` beside it mixes losses with imports.
 //! `testing/checks/schemas.py` runs concurrent writers against real brokers.
 
 mod access;

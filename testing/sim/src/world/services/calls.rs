@@ -69,7 +69,7 @@ pub(super) async fn serve_own(handle: &Handle, process: u64, requester: Requeste
     response.await.ok_or_else(|| ServiceError::internal("the broker has refused its own request".to_owned()))
 }
 
-/// Runs `job` in `process`, and returns `None` if that dies first. If this future is dropped, the job ends a little later.
+/// Runs `job` in `process`, and returns `None` if that dies first. A job that is given up ends a little later.
 pub(super) async fn run_in<T: 'static>(
     handle: &Handle,
     process: u64,
