@@ -197,7 +197,7 @@ impl Report {
             purge_failure: tiers.purge_failure,
             read_failure: tiers.read_failure,
             backup_failure: backups.failure,
-            point_age: backups.points.age(now).filter(|_| backups.points.exists).map(|age| age.as_secs()),
+            point_age: if backups.points.exists { backups.points.age(now).map(|age| age.as_secs()) } else { None },
             adoption,
             not_ready: None,
             concerns: Vec::new(),
