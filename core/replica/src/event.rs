@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use millrace_tier::{Lane, Outcome, Request, Ticket};
 use millrace_types::{BrokerId, DirectoryId, Instant, LeaderEpoch, Offset};
 use thiserror::Error;
 
+use crate::apps::{AppAnswer, AppQuestion};
 use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
 use crate::job::{DiskJob, JobResult};
 use crate::settings::Replication;
@@ -45,28 +45,6 @@ pub enum StoreTicket {
     Upload(Ticket),
     /// The repair of corrupt records.
     Repair,
-}
-
-/// A leader's question for the unfinished jobs of one queue.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueQuestion {
-    /// The id of the queue's share group.
-    pub queue: Arc<str>,
-    /// The epoch that the replica leads.
-    pub epoch: LeaderEpoch,
-    /// The time of the question, which tells its answer from that of an earlier one.
-    pub asked: Instant,
-}
-
-/// The answer to a [`QueueQuestion`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct UnfinishedJobs {
-    /// All jobs below this offset are finished.
-    pub start: Offset,
-    /// No job from this offset on is finished.
-    pub next: Offset,
-    /// The number of unfinished jobs between the two.
-    pub between: i64,
 }
 
 /// An input to the replica's state machine.
@@ -110,8 +88,8 @@ pub enum ReplicaEvent {
     HardStateRead(Box<Result<wal::HardState, DiskError>>),
     /// A [`ReplicaEffect::Store`] has ended.
     Stored(StoreTicket, Outcome),
-    /// The result of [`ReplicaEffect::AskQueue`]; `None` if the call has failed.
-    QueueAnswered(Box<QueueQuestion>, Option<UnfinishedJobs>),
+    /// The result of [`ReplicaEffect::Ask`].
+    Answered(AppAnswer),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The topic's settings changed.
@@ -226,8 +204,8 @@ pub enum ReplicaEffect {
         /// The request.
         request: Request,
     },
-    /// Ask the coordinator of a queue; completes as [`ReplicaEvent::QueueAnswered`].
-    AskQueue(Box<QueueQuestion>),
+    /// Pass on the question of a task; completes as [`ReplicaEvent::Answered`].
+    Ask(AppQuestion),
     /// Send the answer to a call.
     Answer {
         /// The caller.

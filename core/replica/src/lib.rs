@@ -38,6 +38,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod apps;
 mod call;
 mod consensus;
 mod core;
@@ -80,7 +81,6 @@ mod witness;
 pub use self::core::Core;
 pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo, SourceBatches};
 pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, StoreTicket, TargetVoters};
-pub use event::{QueueQuestion, UnfinishedJobs};
 pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
 pub use memory::ReplicaMemory;
@@ -90,7 +90,6 @@ pub use replica::{Replica, ReplicaParts};
 pub use send_budget::{SEND_BUDGET_BYTES, SendBudget};
 pub use settings::{MAX_BATCH, Replication, log_config};
 pub use space::{DiskSpace, SpaceReport};
-pub use tasks::redriven;
 pub use traffic::TrafficCounter;
 pub use view::{Generation, Leadership, PartitionView};
 pub use witness::Witness;

@@ -268,7 +268,7 @@ impl Replica {
                     self.wake_corrupt_range(now);
                 }
             }
-            ReplicaEvent::QueueAnswered(..) => self.complete_for_task(now, event, out),
+            ReplicaEvent::Answered(_) => self.complete_for_task(now, event, out),
             ReplicaEvent::Timer => self.state.timer = Timer::UNSET,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
             ReplicaEvent::Peer { envelope, records } => self.receive(now, *envelope, records, out),

@@ -206,8 +206,8 @@ impl HostedPartition {
                 ReplicaEffect::TargetReached { epoch, voters } => {
                     host.send(MetadataEvent::TargetReached { partition, epoch, voters }.into());
                 }
-                ReplicaEffect::AskQueue(question) => {
-                    host.send(Message::Metadata(MetadataInput::App(AppInput::AskQueue(partition, question))));
+                ReplicaEffect::Ask(question) => {
+                    host.send(Message::Metadata(MetadataInput::App(AppInput::Ask(partition, question))));
                 }
                 ReplicaEffect::Forced { token, result } => host.forced(token, result),
                 ReplicaEffect::Timer(at) => host.set_timer(Address::Replica(partition), at),

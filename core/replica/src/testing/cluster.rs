@@ -21,6 +21,7 @@ use millrace_types::{BrokerId, DirectoryId, Instant, Now, Offset, TopicId, Topic
 use super::cold::Memory;
 use super::storage::{Done, Membership, Storage};
 use super::{START_WALL, at_ms};
+use crate::apps::{AppAnswer, AppQuestion, UnfinishedJobs};
 use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::core::Core;
 use crate::settings::Replication;
@@ -106,7 +107,7 @@ pub struct Cluster {
     /// The metadata epochs of the reassignments that leaders have reported as complete, in order.
     pub reached: Vec<u64>,
     /// The answers of the queues. A call to any other queue fails.
-    pub jobs: BTreeMap<&'static str, crate::UnfinishedJobs>,
+    pub jobs: BTreeMap<&'static str, UnfinishedJobs>,
     /// The results of forced configurations, in order.
     pub forced: Vec<Result<ForceResult, ForceRefusal>>,
     /// If set, a second response with the same records is dropped outside a stream, as a broker's sessions do. Holds
@@ -345,7 +346,7 @@ impl Cluster {
                     assert!(self.answers.insert(to.token, answer).is_none(), "a call is answered once");
                 }
                 ReplicaEffect::Send { to, message, records, .. } => self.send(at, to, message, records),
-                ReplicaEffect::AskQueue(question) => questions.push(question),
+                ReplicaEffect::Ask(AppQuestion::Queue(question)) => questions.push(question),
                 ReplicaEffect::TargetReached { epoch, .. } => self.reached.push(epoch),
                 ReplicaEffect::Forced { result, .. } => self.forced.push(result),
                 ReplicaEffect::Store { ticket, request, .. } => self.nodes[at].storage.calls.push((ticket, request)),
@@ -361,7 +362,7 @@ impl Cluster {
         self.remove_retired(at);
         for question in questions {
             let jobs = self.jobs.get(&*question.queue).copied();
-            self.step(at, ReplicaEvent::QueueAnswered(question, jobs));
+            self.step(at, ReplicaEvent::Answered(AppAnswer::Queue(question, jobs)));
         }
     }
 

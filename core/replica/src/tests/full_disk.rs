@@ -143,7 +143,7 @@ fn only_finished_jobs_make_room() {
             cluster.step(at, ReplicaEvent::Configure { log, replication });
         }
         for start in [0, 18] {
-            cluster.jobs.insert("a", crate::UnfinishedJobs { start, next: start, between: 0 });
+            cluster.jobs.insert("a", crate::apps::UnfinishedJobs { start, next: start, between: 0 });
             for _ in 0..12 {
                 tick(cluster);
             }

@@ -289,7 +289,7 @@ impl Core for Witness {
             | ReplicaEvent::Change(_)
             | ReplicaEvent::HoldCampaign(_)
             | ReplicaEvent::ProcessHangs(_)
-            | ReplicaEvent::QueueAnswered(..)
+            | ReplicaEvent::Answered(_)
             | ReplicaEvent::DiskFull
             | ReplicaEvent::Leave
             | ReplicaEvent::Stop => {}

@@ -12,7 +12,7 @@ use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord, RecordFields, RecordIter};
 use millrace_replica::MAX_BATCH;
-pub use millrace_replica::redriven::REDRIVE_SEQUENCE;
+pub use millrace_replica::apps::redriven::REDRIVE_SEQUENCE;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
@@ -214,7 +214,7 @@ struct BatchDraft {
 mod tests {
     use millrace_types::acl::Permission;
 
-    use millrace_replica::redriven::{REDRIVE_PRODUCER, is_redriven};
+    use millrace_replica::apps::redriven::{REDRIVE_PRODUCER, is_redriven};
 
     use super::*;
     use crate::testing::World;

@@ -4,7 +4,7 @@ pub(super) mod dead_letters;
 mod queues;
 
 use millrace_cluster::calls::RoutedAnswer;
-use millrace_replica::QueueQuestion;
+use millrace_replica::apps::AppQuestion;
 use millrace_types::{Now, TopicPartition};
 
 use self::queues::QueueCalls;
@@ -13,9 +13,9 @@ use super::Host;
 /// An input for the parts of the applications that run beside the metadata core.
 #[derive(Debug)]
 pub enum AppInput {
-    /// A leader's question for the coordinator of a queue.
-    AskQueue(TopicPartition, Box<QueueQuestion>),
-    /// The token and the answer of such a call.
+    /// The question of a replica's task.
+    Ask(TopicPartition, AppQuestion),
+    /// The token and the answer of a call to the coordinator of a queue.
     QueueAnswered(u64, RoutedAnswer),
 }
 
@@ -28,7 +28,7 @@ pub(super) struct HostedApps {
 impl HostedApps {
     pub(super) fn step(&mut self, now: Now, input: AppInput, host: &mut impl Host) {
         match input {
-            AppInput::AskQueue(at, question) => self.queues.ask(now, at, question, host),
+            AppInput::Ask(at, AppQuestion::Queue(question)) => self.queues.ask(now, at, question, host),
             AppInput::QueueAnswered(token, answer) => self.queues.answered(token, &answer, host),
         }
     }

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{Backlog, BacklogQuery};
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
-use millrace_replica::{Caller, QueueQuestion, ReplicaEvent, ReplyTo, UnfinishedJobs};
+use millrace_replica::apps::{AppAnswer, QueueQuestion, UnfinishedJobs};
+use millrace_replica::{Caller, ReplicaEvent, ReplyTo};
 use millrace_types::{Now, Offset, TopicPartition};
 
 use crate::call::Call;
@@ -37,7 +38,8 @@ impl QueueCalls {
             view.needs_delay_room.store(true, Ordering::Relaxed);
         }
         if let Some(start) = evident_start(&front.directory.image(), at, &question.queue) {
-            let event = ReplicaEvent::QueueAnswered(question, Some(UnfinishedJobs { start, next: start, between: 0 }));
+            let jobs = UnfinishedJobs { start, next: start, between: 0 };
+            let event = ReplicaEvent::Answered(AppAnswer::Queue(question, Some(jobs)));
             return host.send(Message::Replica(at, event));
         }
         // The log may be that of a later epoch by now. The replica then ignores the answer.
@@ -68,7 +70,7 @@ impl QueueCalls {
             front.apps.delays.unread.lock().answered(&(at, Arc::clone(&question.queue)), &backlog, view.log.log_end());
         }
         let jobs = backlog.map(|Backlog { start, next, between, .. }| UnfinishedJobs { start, next, between });
-        host.send(Message::Replica(at, ReplicaEvent::QueueAnswered(question, jobs)));
+        host.send(Message::Replica(at, ReplicaEvent::Answered(AppAnswer::Queue(question, jobs))));
     }
 }
 

@@ -17,8 +17,9 @@ use millrace_storage::{AppendError, QueueConfig};
 use millrace_types::shell::fill;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
+use crate::apps::{AppAnswer, AppQuestion, QueueQuestion, UnfinishedJobs};
 use crate::call::{Caller, ReplyTo};
-use crate::event::{QueueQuestion, ReplicaEffect, ReplicaEvent, UnfinishedJobs};
+use crate::event::{ReplicaEffect, ReplicaEvent};
 use crate::log::Entry;
 use crate::requests::Next;
 use crate::state::State;
@@ -65,7 +66,9 @@ impl Task for Queues {
     }
 
     fn complete(&mut self, event: ReplicaEvent, _cx: &mut Context<'_>) -> ControlFlow<Next, ReplicaEvent> {
-        let ReplicaEvent::QueueAnswered(question, jobs) = event else { return ControlFlow::Continue(event) };
+        let ReplicaEvent::Answered(AppAnswer::Queue(question, jobs)) = event else {
+            return ControlFlow::Continue(event);
+        };
         if let Some(backlogs) = &mut self.backlogs {
             backlogs.answered(&question, jobs);
         }
@@ -164,7 +167,8 @@ impl Backlogs {
         }
         self.round = Some(Round { asked: now, expired: self.expired.take(), answers: BTreeMap::new() });
         for queue in config.names.iter().cloned() {
-            out.push(ReplicaEffect::AskQueue(Box::new(QueueQuestion { queue, epoch: self.epoch, asked: now })));
+            let question = QueueQuestion { queue, epoch: self.epoch, asked: now };
+            out.push(ReplicaEffect::Ask(AppQuestion::Queue(Box::new(question))));
         }
     }
 

@@ -7,11 +7,12 @@ use millrace_storage::{AppendError, CrashKind, LogConfig, QueueConfig};
 use millrace_types::{Instant, Offset};
 
 use super::stage::{Stage, config, settings};
+use crate::ReplicaEvent;
+use crate::apps::UnfinishedJobs;
 use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::sequenced;
 use crate::tests::transactions::{abort, answer, begin};
-use crate::{ReplicaEvent, UnfinishedJobs};
 
 fn with_queues(is_tiered: bool, max_bytes: u64) -> LogConfig {
     let queues = QueueConfig { names: vec!["a".into(), "b".into()], max_bytes };

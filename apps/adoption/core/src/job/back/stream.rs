@@ -7,7 +7,7 @@ use millrace_host::{Failure, LeaderClient, RetryBudget};
 use millrace_metadata::adoption::Returned;
 use millrace_protocol::conditional::is_condition;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
-use millrace_replica::redriven::{REDRIVE_PRODUCER, is_redriven};
+use millrace_replica::apps::redriven::{REDRIVE_PRODUCER, is_redriven};
 use millrace_types::acl::Operation;
 use millrace_types::{Offset, ProducerId};
 

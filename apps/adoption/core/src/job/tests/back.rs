@@ -6,7 +6,7 @@ use millrace_fake::{Fault, TopicAcl};
 use millrace_host::ClusterAccess;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields};
-use millrace_replica::redriven::{REDRIVE_PRODUCER, REDRIVE_SEQUENCE, is_redriven};
+use millrace_replica::apps::redriven::{REDRIVE_PRODUCER, REDRIVE_SEQUENCE, is_redriven};
 use millrace_types::ErrorCode;
 
 use super::world::{World, remove, script, write};

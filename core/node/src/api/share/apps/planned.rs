@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, Codec, RawRecord, RecordIter};
-use millrace_replica::redriven::is_redriven;
+use millrace_replica::apps::redriven::is_redriven;
 use millrace_storage::LogView;
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
