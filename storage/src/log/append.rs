@@ -83,9 +83,8 @@ impl Log {
                 self.append_first(batches, epoch, now)
             }
             Ok(Sequence::Due) => self.append_checked(batches, epoch, now),
-            // A restored log may know a producer only from the markers that the restore has written.
             Err(AppendError::OutOfOrderSequence { .. })
-                if self.config.restored_below > 0 && self.producers.follows_only_markers(header, token) =>
+                if self.producers.has_forgotten_sequence(header, token, ProducerLimits::of(&self.config)) =>
             {
                 self.append_first(batches, epoch, now)
             }

@@ -25,13 +25,13 @@ impl Log {
     /// See [`AppendError`].
     pub fn append_marker(&mut self, marker: Marker, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
         self.check_leads(epoch)?;
-        let precedes_restore = |offset| {
+        let has_skipped_epochs_since = |offset| {
             // The epoch of a deleted record is forgotten, but it is not above the first one that is known.
             let epochs = self.published.epochs.read();
             let began = epochs.epoch_at(offset).or_else(|| Some(epochs.entries().first()?.0)).unwrap_or(epoch);
             i64::from(epoch) - i64::from(began) >= SKIPPED_EPOCHS
         };
-        match self.producers.check_marker(marker, precedes_restore)? {
+        match self.producers.check_marker(marker, has_skipped_epochs_since)? {
             MarkerCheck::Written(offset) => {
                 Ok(Appended { base_offset: offset, last_offset: offset, log_append_time: -1, duplicate: true })
             }

@@ -34,11 +34,17 @@ impl ProducerState {
         transition
     }
 
-    /// Whether a restored log cannot know the batch's sequence, because it has only markers of the producer's epoch.
-    /// With KIP-890 the sequence after a marker is always 0.
-    pub(crate) fn follows_only_markers(&self, header: &BatchHeader, token: Option<VerificationToken>) -> bool {
+    /// Whether a restored log cannot know the batch's sequence, because it has only the markers that the restore has
+    /// written in the producer's epoch. With KIP-890 the sequence after a marker is always 0.
+    pub(crate) fn has_forgotten_sequence(
+        &self,
+        header: &BatchHeader,
+        token: Option<VerificationToken>,
+        limits: ProducerLimits,
+    ) -> bool {
         let entry = self.entries.get(&header.producer_id);
-        header.is_transactional()
+        limits.restored_below > 0
+            && header.is_transactional()
             && token.is_some_and(|token| token.flow == TransactionFlow::V1)
             && entry.is_some_and(|entry| entry.epoch == header.producer_epoch && entry.window.is_empty())
     }

@@ -94,15 +94,14 @@ impl ProducerState {
     }
 
     /// Decides whether `marker` is appended. A late marker must not end the producer's next transaction, and a retry of
-    /// a marker must succeed (transactions T4). `precedes_restore` tells whether this log has skipped epochs since an
-    /// offset.
+    /// a marker must succeed (transactions T4). `has_skipped_epochs_since` answers for an offset of this log.
     ///
     /// # Errors
     /// The marker comes from a former coordinator, or has a former epoch of the producer.
     pub(crate) fn check_marker(
         &self,
         marker: Marker,
-        precedes_restore: impl FnOnce(Offset) -> bool,
+        has_skipped_epochs_since: impl FnOnce(Offset) -> bool,
     ) -> Result<MarkerCheck, AppendError> {
         let Producer { id: producer_id, epoch } = marker.producer;
         let unknown = Entry::default();
@@ -122,7 +121,7 @@ impl ProducerState {
         if is_repeated(entry, &marker) || (keeps_epoch && entry.transaction_start.is_none()) {
             return Ok(MarkerCheck::Written(entry.last_offset));
         }
-        if epoch < entry.epoch || keeps_epoch || is_of_earlier_transaction(entry, &marker, precedes_restore) {
+        if epoch < entry.epoch || keeps_epoch || is_of_earlier_transaction(entry, &marker, has_skipped_epochs_since) {
             return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current: entry.epoch });
         }
         // An operator's tool may name any coordinator epoch. Storing a high one would fence the real coordinator.
@@ -159,13 +158,17 @@ fn is_repeated(entry: &Entry, marker: &Marker) -> bool {
 /// if its log has lost the later records to corruption. After skipped epochs, that log may use its offsets again, but
 /// not for a transaction from before the restore or the repair.
 #[mutation(TakeMarkerOfEarlierTransaction => false)]
-fn is_of_earlier_transaction(entry: &Entry, marker: &Marker, precedes_restore: impl FnOnce(Offset) -> bool) -> bool {
+fn is_of_earlier_transaction(
+    entry: &Entry,
+    marker: &Marker,
+    has_skipped_epochs_since: impl FnOnce(Offset) -> bool,
+) -> bool {
     let epochs_since = i64::from(marker.coordinator_epoch) - i64::from(entry.coordinator_epoch);
     let is_older = epochs_since > 0 && marker.decided_at.is_some() && marker.decided_at <= entry.decided_at;
     if !is_older || marker.producer.epoch != entry.epoch {
         return false;
     }
-    entry.transaction_start.is_some_and(|start| epochs_since < SKIPPED_EPOCHS || precedes_restore(start))
+    entry.transaction_start.is_some_and(|start| epochs_since < SKIPPED_EPOCHS || has_skipped_epochs_since(start))
 }
 
 /// Whether the marker belongs to a transaction from before the producer's current epoch. With KIP-890, a marker has the
