@@ -28,16 +28,15 @@
 //! - Fetch, ShareFetch: the topic and the share group before each read, so no record written after a revocation is
 //!   returned.
 //! - JoinGroup, SyncGroup: the group.
-//! - A read of a key-value store: the topic.
 //! - Produce, for validation or a coordinator: the topic and the transactional id, before the batch goes to its
 //!   replica.
 //! - Produce, in its replica for a lock or an election: the same, every 100 ms and at the end. A refusal closes the
 //!   connection, since the batch may have been appended.
 //! - Another change, such as OffsetCommit, or a description: nothing: it was accepted with the permission.
 //!
-//! A waiting fetch, join, read of a key-value store or Produce also ends, by a close of its connection, when the
-//! client's password or certificate is no longer valid (`core/node/src/connection/gate/after_wait.rs`). A fetch waits
-//! at most until its login session expires.
+//! A waiting fetch, join or Produce also ends, by a close of its connection, when the client's password or certificate
+//! is no longer valid (`core/node/src/connection/gate/after_wait.rs`). A fetch waits at most until its login session
+//! expires. The waits of applications are described with their handlers in `apps/`.
 //!
 //! If a new broker's own configuration does not turn ACLs on, the broker cannot know whether the cluster has them on.
 //! Until it has the metadata, it delays each request that changes something, and creates no topic for a Metadata

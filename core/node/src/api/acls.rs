@@ -169,7 +169,7 @@ fn read_acl(creation: &AclCreation) -> Outcome<Acl> {
     })
 }
 
-/// Refuses a new DENY that would deny nothing. Copies and restores keep such ACLs, since they close their resources.
+/// Refuses a new DENY that would deny nothing. One that is stored already passes.
 fn check_denial(known: &Acls, acl: Acl) -> Outcome<Acl> {
     match why_unmatchable(&acl) {
         Some(why) if acl.permission == Permission::Deny && !known.contains(&acl) => {

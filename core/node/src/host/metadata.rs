@@ -54,7 +54,7 @@ pub enum MetadataInput {
     App(AppInput),
     /// The outcome of a call by the keeper of the remote core.
     Keeper(CallPurpose, Outcome),
-    /// The end of a step towards the first log of a restored replica.
+    /// The end of a step towards the first log of a seeded replica.
     Seed(Box<SeedEvent>),
 }
 

@@ -14,7 +14,7 @@
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
 //! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
 //! | `unopened.rs` | further attempts to open a log that could not be opened |
-//! | `seeding.rs` | the first log of a replica whose topic is restored from the remote store |
+//! | `seeding.rs` | the first log of a replica that begins with the records of the remote store |
 //! | `announcer.rs` | the notifications that follow from a change of leader |
 //!
 //! A core is a state machine without I/O, and its host is the code that runs it. The host calls `step` for each event

@@ -43,7 +43,7 @@ impl WalWrite {
         Self { records, purpose: Purpose::Replica { partition, token } }
     }
 
-    /// Creates the write that completes the first log of a restored replica.
+    /// Creates the write that completes the first log of a seeded replica.
     pub(super) const fn seed(partition: TopicPartition, records: Vec<Record>) -> Self {
         Self { records, purpose: Purpose::Seed(partition) }
     }

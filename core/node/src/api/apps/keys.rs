@@ -1,4 +1,7 @@
 //! Reads by key, which a tagged field of `ListOffsets` carries to the leader of one partition.
+//!
+//! After its wait, a read checks the permission for the topic again. Like a waiting fetch, it ends with a close of its
+//! connection when the client's password or certificate is no longer valid.
 
 use std::task::Poll;
 
