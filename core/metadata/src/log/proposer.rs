@@ -185,10 +185,11 @@ impl Log {
     /// Pauses, so that a competitor can finish. Its round takes about as long as the lost one. With a fixed limit,
     /// proposers on slow disks would preempt each other for ever.
     pub(super) fn back_off(&mut self) {
-        let factor = 1 << self.round.backoffs.min(16);
-        let usual = self.settings.backoff_min.saturating_mul(factor).min(self.settings.backoff_max);
+        let times = self.round.backoffs.min(16);
         let lost = self.round.began.take().map_or(Duration::ZERO, |began| self.now.since(began));
-        let limit = usual.max(lost.saturating_mul(factor).min(self.pace.commit_timeout(&self.settings) / 2));
+        let usual = Doubling { first: self.settings.backoff_min, longest: self.settings.backoff_max };
+        let measured = Doubling { first: lost, longest: self.pace.commit_timeout(&self.settings) / 2 };
+        let limit = usual.nth(times).max(measured.nth(times));
         self.round.backoffs += 1;
         let delay = self.random.delay_below(limit).max(self.pace.least_backoff(&self.settings));
         self.round.nacks.clear();

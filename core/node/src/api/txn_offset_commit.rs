@@ -20,7 +20,7 @@ use millrace_coordinator::{
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
+use millrace_types::{Doubling, ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
 
 use super::access::Resource;
 use super::{Api, Context, Event, Progress, Step, Waiting, groups, lookup, transaction_call};
@@ -36,10 +36,9 @@ const ABORTABLE_FROM: i16 = 4;
 /// From this version on, the request itself adds the partition to the transaction (KIP-890).
 const ADDS_FROM: i16 = 5;
 
-/// The first and the last pause before another attempt, while the producer's previous transaction is still ending.
-/// The pause doubles each time. A client would wait 100 ms for a retry, and its previous transaction ends much sooner.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LAST_PAUSE: Duration = Duration::from_millis(256);
+/// The pauses before another attempt, while the producer's previous transaction is still ending. The longest is the
+/// last. A client would wait 100 ms for a retry, and its previous transaction ends much sooner.
+const PAUSES: Doubling = Doubling { first: Duration::from_millis(1), longest: Duration::from_millis(256) };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: TxnOffsetCommitRequest = wire::decode(body, cx.version)?;
@@ -64,7 +63,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             topics,
         },
         stage: Stage::Pausing(Instant::NEVER),
-        pause: FIRST_PAUSE,
+        pause: Duration::ZERO,
     };
     let begun = if committing.commit.topics.iter().all(|topic| topic.partitions.is_empty()) {
         Err(ErrorCode::None)
@@ -121,6 +120,7 @@ struct PendingCommit {
     producer: Producer,
     commit: CommitOffsets,
     stage: Stage,
+    /// The latest pause.
     pause: Duration,
 }
 
@@ -160,9 +160,9 @@ impl PendingCommit {
 
     /// Pauses before another attempt, or ends the request with `error`.
     fn fail(&mut self, cx: &Context<'_>, error: ErrorCode) -> Progress {
-        if error == ErrorCode::ConcurrentTransactions && self.pause <= LAST_PAUSE {
+        if error == ErrorCode::ConcurrentTransactions && self.pause < PAUSES.longest {
+            self.pause = PAUSES.after(self.pause);
             self.stage = Stage::Pausing(cx.now.instant.after(self.pause));
-            self.pause *= 2;
             return Ok(Poll::Pending);
         }
         let error = match error {
