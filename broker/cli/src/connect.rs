@@ -73,7 +73,7 @@ impl ConnectFlags {
     ///
     /// # Errors
     /// The file of `--client-config` is invalid, or there is no password.
-    pub(super) fn secure<C>(&self, config: C) -> Result<Secured<C>, CliError> {
+    pub fn secure<C>(&self, config: C) -> Result<Secured<C>, CliError> {
         Ok(self.security.settings()?.security.secure(config))
     }
 

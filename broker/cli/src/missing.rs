@@ -9,10 +9,12 @@ use super::error::CliError;
 
 /// The kind of the missing item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
+    /// An ordinary topic.
     Topic,
     /// The topic of a key-value store.
     KvStore,
+    /// A group of any type.
     Group,
 }
 

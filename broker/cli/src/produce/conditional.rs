@@ -10,8 +10,8 @@ use super::run::{acknowledgement, plain};
 use super::{ProduceArgs, connect, creation_notice};
 use crate::app::Apps;
 use crate::error::CliError;
-use crate::kv_store;
 use crate::missing::Kind;
+use crate::only_partition;
 use crate::values::fence;
 
 /// The fewest bytes that a record takes beside its key and value.
@@ -65,13 +65,15 @@ pub(super) async fn append(args: &ProduceArgs, apps: Apps) -> Result<(), CliErro
     }
     // The records of a single key may go to that key's partition.
     if args.conditions.concern_partition() || records.iter().any(|record| record.key != first.key) {
-        let partition = kv_store::partition(&args.connect, Kind::Topic, &args.topic, first.partition).await?;
+        let partition = only_partition::partition(&args.connect, Kind::Topic, &args.topic, first.partition).await?;
         records.iter_mut().for_each(|record| record.partition = Some(partition));
     }
     let timestamps: Vec<_> = records.iter().map(|record| record.timestamp).collect();
     let notice = creation_notice(args).await;
     let delivery = producer.send_atomic(records).await?;
-    notice.into_iter().for_each(|notice| crate::complain(&notice));
+    if let Some(notice) = notice {
+        crate::complain(&notice);
+    }
     let first = delivery.await.map_err(CliError::of_write)?;
     for (timestamp, at) in timestamps.into_iter().zip(0..).filter(|_| args.connect.json) {
         let mut written = first.clone();

@@ -10,13 +10,14 @@ use std::os::unix::ffi::OsStrExt;
 use bytes::Bytes;
 use millrace_cli::connect::{ConnectFlags, block_on, settle};
 use millrace_cli::error::CliError;
-use millrace_cli::{CliResult, kv_store, topic};
+use millrace_cli::{CliResult, topic};
 use millrace_client::kv::{ABSENT, Store, Write};
 use millrace_metadata::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
 use millrace_protocol::conditional::KeyedBatch;
 use millrace_types::ErrorCode;
 use serde_json::json;
 
+use super::kv_store;
 pub(super) use args::KvArgs;
 use args::{Create, KvCommand, StoreFlags, Target};
 

@@ -3,17 +3,18 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use millrace_cli::complain;
 use millrace_cli::error::CliError;
 use millrace_cli::exit_code::{EXIT_FENCED, EXIT_MISSING};
 use millrace_cli::printer::while_open;
 use millrace_cli::processes::uptime;
-use millrace_cli::{complain, kv_store};
 use millrace_client::ClientError;
 use millrace_client::kv::{Entry, Lock, LockConfig, Store, Write};
 use millrace_types::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{DEFAULT_TOPIC, LockArgs};
+use crate::commands::kv_store;
 
 /// Returns the lock, and a recent uptime before which its lease has not begun. The caller renews it.
 pub(super) async fn acquire(args: &LockArgs) -> Result<(Lock, Duration), CliError> {
