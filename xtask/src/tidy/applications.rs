@@ -14,7 +14,7 @@ const LOG: &[&str] = &["storage/src/", "core/replica/src/", "core/node/src/", "c
 
 /// Each application with the phrases that name it, in the form of [`words`]. `*` stands for the rest of a word.
 ///
-/// "queue", "key", "lock" and "undo" have common meanings too, so they count only as part of a phrase.
+/// "queue", "key", "lock", "restore" and "undo" have common meanings too, so they count only as part of a phrase.
 const APPLICATIONS: [(&str, &[&str]); 5] = [
     ("adoption", &["adoption*", "adopted", "mirror", "mirrors", "mirrored", "source cluster"]),
     (
@@ -26,6 +26,19 @@ const APPLICATIONS: [(&str, &[&str]); 5] = [
             "backed up",
             "restore point*",
             "restore topic",
+            "a restore",
+            "the restore",
+            "copies and restores",
+            "tiered or restored",
+            "restored below",
+            "restored cluster",
+            "restored folder",
+            "restored in",
+            "restored log",
+            "restored records",
+            "restored topic*",
+            "topic is restored",
+            "topic was restored",
             "an undo",
             "undos",
             "feature undo",
@@ -65,12 +78,14 @@ const APPLICATIONS: [(&str, &[&str]); 5] = [
             "apps queues",
         ],
     ),
-    ("keys", &["conditional*", "key index", "keyed batch", "kind keys", "apps keys"]),
+    ("keys", &["conditional*", "key index", "key value store*", "keyed batch", "kind keys", "apps keys"]),
     ("registry", &["registry", "schema*"]),
 ];
 
-/// Phrases that contain one of those, but mean something else: Kafka's tool, and an operator's copy of a directory.
-const OTHER_MEANINGS: &[&str] = &[" mirror maker ", " backup was copied "];
+/// Phrases that contain one of those, but mean something else: Kafka's tool, an operator's copy of a directory, and
+/// the state that a start reads.
+const OTHER_MEANINGS: &[&str] =
+    &[" mirror maker ", " backup was copied ", " counts as restored ", " state restored log "];
 
 /// The files that exist only for applications, besides each module with the name `apps`.
 const OWN: &[&str] = &[
@@ -184,8 +199,10 @@ mod tests {
         for (line, application) in [
             ("if topic.is_mirror() {", "adoption"),
             ("/// Restore points are ordered by it.", "backup"),
-            ("ReplicaEffect::AskQueue(question) => {", "queues"),
+            ("AppInput::QueueAnswered(token, answer) => {", "queues"),
             ("use crate::config::CONDITIONAL_APPEND_ENABLE;", "keys"),
+            ("// A restored log knows only its markers.", "backup"),
+            ("//! - A read of a key-value store.", "keys"),
             ("let name = \"_schemas\";", "registry"),
         ] {
             assert_eq!(named_in(line), Some(application), "{line}");
@@ -196,6 +213,7 @@ mod tests {
     fn other_meanings_of_the_words_do_not_count() {
         for line in [
             "/// Queues a job, which a crash can undo.",
+            "/// Whether the data directory is restored.",
             "run_jobs(&queue, &stats)",
             "//! Tools such as `MirrorMaker` expect it.",
             "// It is sent unconditionally, even after mistakes.",
