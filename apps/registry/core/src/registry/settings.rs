@@ -1,5 +1,8 @@
 //! Reads and changes the settings and the mode of a subject, of a context, or of the whole registry.
 //!
+//! A *scope* is a subject, a context such as `:.eu:`, or `None` for the default context. Requests that name no subject
+//! use `None`. Each parameter `subject` here takes any scope.
+//!
 //! If `alias` makes a subject stand for another subject, a request through the alias needs the permissions for that
 //! other subject.
 
@@ -65,7 +68,11 @@ pub fn read_settings(mut fields: Settings) -> Result<Settings, RegistryError> {
     Ok(fields)
 }
 
-/// Returns the settings of `scope`, over those of its context. The registry's own are those of the default context.
+/// Returns the settings that apply to `scope`. Each of these layers overrides the earlier ones:
+///
+/// 1. the context [`names::GLOBAL`], from which all contexts inherit;
+/// 2. the context of `scope`, so a subject in a named context inherits no settings from `None`;
+/// 3. `scope` itself.
 pub(super) fn in_scope(catalog: &Catalog, scope: Option<&str>) -> Settings {
     let context = scope.map(|scope| qualify("", split(scope).0)).filter(|context| !context.is_empty());
     [Some(names::GLOBAL.to_owned()), context, scope.map(str::to_owned)]
@@ -99,6 +106,7 @@ pub(super) fn mode(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> R
     Ok(json!({"mode": cx.catalog.mode(subject)}))
 }
 
+/// Plans a change of the compatibility level. A `level` of `None` deletes all settings of the scope, not only this one.
 pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Level>) -> PlannedSettings {
     let Some(level) = level else {
         require_changeable(cx, subject)?;
@@ -122,6 +130,7 @@ pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) ->
     Ok((vec![cx.catalog.put(&Key::Config { subject: subject.map(str::to_owned) }, &value)], answer.into()))
 }
 
+/// Plans a change of the mode. A `mode` of `None` deletes the scope's own mode, so that the scope inherits one again.
 pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> PlannedSettings {
     let key = Key::Mode { subject: subject.map(str::to_owned) };
     let before = cx.catalog.mode(subject);
