@@ -27,9 +27,10 @@ type Evaluated = BTreeSet<usize>;
 pub(in crate::format) struct Validator {
     model: Model,
     patterns: Mutex<BTreeMap<String, Regex>>,
-    /// Whether the schema names or restricts strings as whole records. Without a `type` it accepts them in any case.
+    /// Whether the schema allows strings by name at a record's top level, or restricts them there. A schema without a
+    /// `type` accepts any string, but that does not count.
     describes_strings: bool,
-    /// Whether it restricts objects, arrays or numbers as whole records.
+    /// Whether it restricts objects, arrays or numbers at the top level.
     describes_others: bool,
 }
 
@@ -56,7 +57,10 @@ impl Validator {
         Self { model, patterns: Mutex::default(), describes_strings, describes_others }
     }
 
-    /// Whether `text` must be read as JSON. As a string, it would pass without any of the schema's checks.
+    /// Whether `text` must be read as the JSON of a record, and not as a record that is one string.
+    ///
+    /// A user's text can mean either. A schema with only `properties` accepts every string, so a wrong object would
+    /// pass unchecked if it were read as one.
     pub(in crate::format) fn expects_json(&self, text: &str) -> bool {
         let is_container = || text.trim_start().starts_with(['{', '[']) && is_json(text);
         !self.describes_strings && (self.describes_others || is_container())
@@ -167,7 +171,10 @@ impl Walk<'_> {
         Ok(evaluated)
     }
 
-    /// Like [`Self::value`], but only a limit or a pattern that cannot be checked is an outer error.
+    /// Tries a subschema that the value need not fit. A mismatch is the inner error.
+    ///
+    /// The outer error ends the whole check: a limit is exceeded, or a pattern cannot be checked. Such an error has no
+    /// `reach`, which is the depth of a mismatch within the value.
     fn attempt(&mut self, id: NodeId, value: &Value, depth: usize) -> CheckedDatum<CheckedDatum<Evaluated>> {
         match self.value(id, value, depth) {
             Err(error) if error.reach().is_none() => Err(error),
@@ -185,17 +192,19 @@ impl Walk<'_> {
         }
         for keyword in ["anyOf", "oneOf"].into_iter().filter(|keyword| !node.list(keyword).is_empty()) {
             let mut fitting = 0;
-            let mut likely = None::<SchemaError>;
+            let mut deepest = None::<SchemaError>;
             for (_, id) in node.list(keyword) {
                 match self.attempt(*id, value, depth)? {
                     Ok(more) => {
                         fitting += 1;
                         evaluated.extend(more);
                     }
-                    Err(fault) => likely = likely.into_iter().chain([fault]).max_by_key(SchemaError::reach),
+                    Err(fault) => deepest = deepest.into_iter().chain([fault]).max_by_key(SchemaError::reach),
                 }
             }
-            if let Some(fault) = likely.filter(|fault| fitting == 0 && fault.reach() > Some(0)) {
+            // The branch that failed deepest within the value is probably the intended one, so its error helps most.
+            // If all failed at the value itself, none stands out.
+            if let Some(fault) = deepest.filter(|fault| fitting == 0 && fault.reach() > Some(0)) {
                 return Err(fault);
             }
             require(fitting == 1 || (fitting > 1 && keyword == "anyOf"), || {
