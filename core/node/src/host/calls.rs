@@ -24,6 +24,9 @@ use crate::hanging::lacks_marker;
 /// A routed call to a leader on this broker goes there directly, without a visit to the thread of the sessions.
 pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
     let Call::Routed(call) = call else { return host.send(Message::call(from, call)) };
+    // The producer writes to a partition in which its transaction from an earlier leader is still open. If that has
+    // lost its marker, the coordinator refuses the write until an examination restores the marker (transactions T15).
+    // So ask for one now, ahead of the periodic search.
     if let RoutedCall::Verify { producer, partition, inherited: Some(open), .. } = &call {
         let at = TopicPartition::new(open.first.topic, *partition);
         host.send(Message::Metadata(MetadataInput::ExamineTransaction(at, producer.id)));
@@ -46,9 +49,11 @@ pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
 /// Passes a routed call to the replica or the coordinator on this broker.
 fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, host: &mut impl Host) {
     let number = destination.partition.partition;
-    if let RoutedCall::WriteMarker { marker, after: Some(after), .. } = &call {
+    // If the partition has lost the producer's previous marker, this one would also decide the earlier transaction,
+    // perhaps with the wrong outcome. So the coordinator must retry until an examination has restored the lost marker.
+    if let RoutedCall::WriteMarker { marker, after: Some(previous), .. } = &call {
         let view = host.context().front.directory.partition(&destination.partition);
-        if view.is_some_and(|view| lacks_marker(&view, marker.producer.id, after)) {
+        if view.is_some_and(|view| lacks_marker(&view, marker.producer.id, previous)) {
             host.send(Message::Metadata(MetadataInput::ExamineTransaction(destination.partition, marker.producer.id)));
             return reply(from, Answer::Routed(ErrorCode::ConcurrentTransactions.into()), host);
         }
