@@ -27,8 +27,8 @@ use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::Wal;
 use millrace_storage::{
-    BufferOptions, DataDir, JournalOptions, LockedDir, OpenSegments, Reserve, Scrubber, SharedJournalOptions,
-    StorageOptions, StorageThreads,
+    BufferOptions, DataDir, JournalOptions, LockedDir, OpenSegments, Scrubber, SharedJournalOptions, StorageOptions,
+    StorageThreads,
 };
 use millrace_stores::DataDisk;
 use millrace_types::{Incarnation, SchemaIdRanges, TopicPartition};
@@ -82,10 +82,15 @@ pub struct OpenedBroker {
     pub running: RunningBroker,
     listeners: Vec<Listener>,
     peer: Option<PeerAddress>,
-    /// Whether the data directory is restored, and whether it may be a copy.
-    doubts: (bool, bool),
-    /// The ranges of schema ids in the copy from which the only broker continues, if it does.
+    /// Whether the data directory is restored, and the cluster has not registered it since.
+    is_restored: bool,
+    /// Whether this is the only voter of the metadata log in a cluster of several brokers. A copy of its directory could
+    /// register unnoticed, so the broker gives its peers time to refuse it, even without any sign of a copy.
+    needs_acceptance: bool,
+    /// The known ranges of schema ids, if a standalone broker starts on a restored directory. Its original may have
+    /// issued further ids.
     copied_ids: Option<SchemaIdRanges>,
+    /// The reasons to delay writes to the remote store, until neither the peers nor the store show a running original.
     hold: StoreHold,
 }
 
@@ -129,31 +134,44 @@ impl JoinedBroker {
         let listening = addresses(&listeners);
         let data = DataDisk { root: config.absolute_data_dir(), disk: Arc::clone(entered.data_dir.disk()) };
         let remote = StoreThreads::open(remote::options(config).as_ref(), Some(&data), clock)?;
-        let (mut wal, mut remembered) = open(&entered, clock)?;
+        let (mut wal, mut remembered) = open_wal(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
         Missing(config.broker.missing()).check_image(core.image()).map_err(StartError::MissingApplication)?;
+        // A standalone broker's registration does not show a restore, so `serve` records the possible loss of schemas.
         let copied_ids =
             (entered.is_restored && entered.is_alone).then(|| core.image().membership().schema_ids.clone());
         let JoinedDirectory { data_dir, port, contacts, is_copy, .. } = entered;
         let peer = port.as_ref().map(|port| port.address.clone());
         let disk = Arc::clone(data_dir.disk());
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
+
+        // The last process may have exited in the middle of a deletion or a reassignment, and left logs behind.
         let found = orphans::find(&*disk, core.image(), &wal, me)?;
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
         millrace_storage::small_files::mark_unknown_logs(&*disk, found.has_unknown_logs())?;
-        let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
-        let core = core.with_found(&found, wal.peers()).with_held_registration(doubts.1);
+
+        // The directory may be a copy whose original still runs. A copy must neither register nor change the store.
+        // Unlike `entered.is_restored`, the core's flag outlasts restarts, until the cluster registers the broker.
+        let is_restored = core.is_restored();
+        let needs_acceptance = duplicate::needs_acceptance(&core, me);
+        let core = core.with_found(&found, wal.peers()).with_held_registration(needs_acceptance);
+        // `is_copy` rests on evidence in the directory. Without evidence, only a peer can recognize a copy.
         let hold = StoreHold { has_peers: core.started_with_others(), is_copy };
         if hold.has_peers || hold.is_copy {
             remote.hold_changes();
         }
+
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
         let mut node = front(config, wal.starts().current.incarnation, core.image(), contacts);
         node.tokens = Some(tokens);
-        disk.reserve().into_iter().for_each(Reserve::end_start);
+        if let Some(reserve) = disk.reserve() {
+            reserve.end_start();
+        }
         janitor::read_disk_space(&*disk, node.directory.space());
-        filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
+        if let Some(filter) = filter {
+            filter.serve(&node.loggers);
+        }
 
         let identity = peers::Identity::of(&data_dir, &wal);
         let bound = options.queue_capacity;
@@ -187,7 +205,7 @@ impl JoinedBroker {
         janitor::start(&shared, recorder.handle());
         let peer_address = peer.clone();
         let running = RunningBroker { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address, data_dir };
-        Ok(OpenedBroker { running, listeners, peer, doubts, copied_ids, hold })
+        Ok(OpenedBroker { running, listeners, peer, is_restored, needs_acceptance, copied_ids, hold })
     }
 }
 
@@ -206,19 +224,21 @@ impl OpenedBroker {
 
     /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
     pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (RunningBroker, String) {
-        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), copied_ids, hold } = self;
+        let Self { mut running, listeners, peer, is_restored, needs_acceptance, copied_ids, hold } = self;
         let shared = &running.shared;
         if let Some(ranges) = copied_ids {
             restored::note_lost_schemas(shared, ranges).await;
         }
         tokio::select! {
-            () = led(shared, config, &running.data_dir, is_restored, needs_acceptance, hold) => {}
+            () = wait_until_ready(shared, config, &running.data_dir, is_restored, needs_acceptance, hold) => {}
             () = shared.life.until_expelled() => {}
         }
         super::journals::note_own_registration(shared).await;
         let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), http, peer.as_ref());
         let may_serve = shared.life.removal_reason().is_none();
-        running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();
+        if may_serve {
+            running.accepting = listeners.into_iter().flat_map(|one| one.accept(shared)).collect();
+        }
         shared.life.set_ready(may_serve);
         (running, banner)
     }
@@ -248,7 +268,7 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
 /// If the broker entered its cluster through seeds, it first waits, without a time limit, until it has
 /// registered and the cluster is open to clients. A broker that `is_restored` waits for its registration too. With
 /// `needs_acceptance` it also waits for a session with another broker, in case its data directory is a copy.
-async fn led(
+async fn wait_until_ready(
     shared: &Arc<ServerState>,
     config: &Config,
     data_dir: &DataDir,
@@ -296,7 +316,7 @@ fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<Sto
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
-fn open(
+fn open_wal(
     entered: &JoinedDirectory,
     clock: Clock,
 ) -> Result<(Wal, BTreeMap<TopicPartition, StoredHardState>), StartError> {
