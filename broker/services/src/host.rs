@@ -49,22 +49,27 @@ pub type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
 /// A [`Host`] that also acts for users, and reports its own condition. Its clock shows the cluster's time (rule V9).
 pub trait ServiceHost: Host + Send + Sync {
-    /// The milliseconds by which the cluster's time may be ahead (rule V10).
+    /// The milliseconds by which this host's wall clock may be ahead of the true time (rule V10). It is 0 once other
+    /// brokers have confirmed the time.
     fn clock_doubt(&self) -> i64 {
         0
     }
     /// Reads the monotonic clock.
     fn instant(&self) -> Instant;
-    /// Polls `task` on the calling thread, until one of them ends.
+    /// Runs `task` in the background on the calling thread, until the task or the thread ends.
     fn spawn(&self, task: LocalBoxFuture<'static, ()>);
-    /// Runs `task` on a thread of its own, until the result is dropped.
+    /// Runs `task` on a thread of its own, until the task ends or the returned handle is dropped.
     fn spawn_apart(&self, name: &str, task: Task) -> Result<Box<dyn Any + Send>, ServiceError>;
     /// Lets other threads run in the middle of a long job.
     fn give_way(&self) {}
 
     /// Sends a Kafka request to a broker, which may be this one. Neither frame has a length prefix.
     fn request<'a>(&'a self, request_context: RequestContext<'a>, frame: Bytes) -> Reply<'a, Bytes>;
-    /// Sends a question to another broker. It `is_guarded` if it carries records or a change.
+    /// Sends a question, a request outside Kafka's protocol, to another broker. `kind` selects the
+    /// [`Question`](crate::caller::Question) that handles it there.
+    ///
+    /// A question `is_guarded` if it carries records or a change. It is then refused unless the connections between
+    /// brokers are trusted with those (security S23).
     fn question<'a>(
         &'a self,
         request_context: RequestContext<'a>,
@@ -74,7 +79,7 @@ pub trait ServiceHost: Host + Send + Sync {
     ) -> Reply<'a, Bytes>;
     /// The data directory.
     fn disk(&self) -> Arc<dyn Disk>;
-    /// Starts a call of the remote store that has its own receiver.
+    /// Starts a call of the remote store, and returns at once. The outcome goes to `call.done`.
     fn start_store_call(&self, call: millrace_tier::Call);
     /// Writes to the audit log.
     fn audit(&self, event: AuditEvent);
@@ -92,11 +97,11 @@ pub trait ServiceHost: Host + Send + Sync {
     fn concerns(&self) -> Vec<Concern> {
         Vec::new()
     }
-    /// This broker and all that it dials, each with its data directory while it is reachable.
+    /// This broker and the brokers that it dials. Each has the id of its data directory, or `None` if unreachable.
     fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)>;
     /// The number of client connections.
     fn connections(&self) -> usize;
-    /// The id, the user and the address of the `count` clients with the most connections, and the number of these.
+    /// The `count` clients with the most connections: each as `[id, user, address]`, with its number of connections.
     fn busiest_clients(&self, count: usize) -> Vec<([String; 3], usize)>;
     /// The 99th percentile of the times of Produce requests since the last call.
     fn take_produce_p99(&self) -> Option<Duration>;
