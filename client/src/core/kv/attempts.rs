@@ -17,6 +17,11 @@
 //! - The leader refuses the producer id, its epoch or its sequence. The result is unknown if an attempt may be written,
 //!   else retried with another id. The producer id is not used again.
 //!
+//! In the code, a write's `stamp` is its producer id, epoch and sequence. Its `doubt` is the worst that its failed
+//! attempts may have done: `UnderWay` after a lost one, and `Appended` after an error that can follow an append. This
+//! file keeps both up to date, and decides whether to retry. [`StoreCore::finish`] then derives the result from them,
+//! and returns the next stamp to the pool.
+//!
 //! If the application drops the future of a call that acquires a lock, an attempt in flight may still win the lock. The
 //! client then releases it. As with any idempotent producer, a leader that forgets the id between two attempts cannot
 //! recognize the duplicate.
@@ -76,6 +81,7 @@ impl StoreCore {
             request.topic_data.iter_mut().for_each(|topic| topic.topic_id = self.topic_id.unwrap_or_default());
             (RequestKind::Produce(request), wait)
         } else {
+            // The pool is empty, so this attempt only asks for a producer id. The next one writes.
             (identity_request(), Duration::ZERO)
         };
         if call.doubt == WriteUncertainty::None {
@@ -131,16 +137,19 @@ impl StoreCore {
         }
     }
 
+    /// Notes whether the failed attempt may be written, and then retries or ends its call.
     fn failed(&mut self, now: Instant, id: CallId, attempt: Attempt, error: ClientError) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let config = &self.cluster.config;
         let pause = self.cluster.random.backoff(config.retry_backoff, config.retry_backoff_max, call.failures);
         call.failures = call.failures.saturating_add(1);
         if error.unmet().is_some() {
-            // The leader has found no duplicate, and its log is committed (rules C2, C3).
+            // A condition has failed. The leader looks for a duplicate first, and refuses only once its log is committed
+            // (rules C2, C3). So no earlier attempt was written, though a lost one may still arrive.
             if call.doubt == WriteUncertainty::Appended {
                 call.doubt = WriteUncertainty::None;
             }
+            // Only a call that waits for a lock tries again.
             let until = match call.operation {
                 Operation::Acquire(_, until) if now < until => until,
                 _ => return self.finish(id, Err(error)),
