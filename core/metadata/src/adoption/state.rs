@@ -1,4 +1,14 @@
 //! The link to the source, and the state of each adopted topic.
+//!
+//! The *source* is the cluster that is being adopted. The rules E are in `docs/design/remote_data.md#adoption`. A topic
+//! passes these steps:
+//!
+//! 1. As a *mirror*, it copies the source's records. One broker, the *executor*, copies everything else.
+//! 2. An optional *fence* of ACLs stops the writers at the source.
+//! 3. The *promotion* ends the copying at each partition's *cut*, the offset from which producers write here. Records
+//!    that the source still accepts from that offset on are *stray*.
+//! 4. An optional *return*, the way back, produces the new records to the source. It can take several *runs* of
+//!    `adopt return`, so each run stores its progress as a *note*, a [`Returned`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -120,6 +130,9 @@ pub struct Adopted {
 
 impl Adopted {
     /// Whether the applications may write to the source again.
+    ///
+    /// `Relinked` counts, because a return under the earlier link may have moved them there. A new link must not take
+    /// their writes for stray ones.
     #[must_use]
     pub fn has_gone_back(&self) -> bool {
         !self.returned.is_empty() && matches!(self.return_stage, None | Some(ReturnStage::Relinked | ReturnStage::Done))
@@ -181,6 +194,9 @@ pub enum FenceAcl {
 }
 
 /// The stage of a promoted topic's way back (rule E15).
+///
+/// A return goes from `Begun` to `Done`, or from `Unfenced` if the topic has a fence. `Refenced` lies between two runs.
+/// `Relinked` is no step of a return: a new link to the same source sets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReturnStage {
     /// The topic was without a link for some time, in which compaction kept no tombstones for a return.
@@ -212,13 +228,16 @@ impl Returned {
     /// Whether this note may replace `old`. A late note of an earlier run may not.
     #[must_use]
     pub fn follows(&self, old: &Self) -> bool {
-        // Expiries at the source move its end by themselves. The run that finds them needs another producer.
-        let expected = match old.sending {
+        let is_not_behind = (self.upto, self.sending.is_some()) >= (old.upto, old.sending.is_some());
+        let keeps_producer = old.producer.is_none_or(|producer| self.producer == Some(producer));
+        let expected_end = match old.sending {
             Some((_, end)) if self.upto != old.upto => end,
             _ => old.source_end,
         };
-        (self.upto, self.sending.is_some()) >= (old.upto, old.sending.is_some())
-            && (old.producer.is_none_or(|producer| self.producer == Some(producer)) || self.source_end > expected)
+        // The source appends batches of its own, such as the tombstone of an expired lease. The old producer's sequence
+        // cannot continue after those, so the run that finds them may change the producer.
+        let has_other_batches = self.source_end > expected_end;
+        is_not_behind && (keeps_producer || has_other_batches)
     }
 }
 
