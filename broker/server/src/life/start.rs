@@ -84,7 +84,7 @@ pub struct OpenedBroker {
     peer: Option<PeerAddress>,
     /// Whether the data directory is restored, and the cluster has not registered it since.
     is_restored: bool,
-    /// Whether this is the only voter of the metadata log in a cluster of several brokers. A copy of its directory could
+    /// Whether this is the only voter of the metadata log among several brokers. A copy of its directory could
     /// register unnoticed, so the broker gives its peers time to refuse it, even without any sign of a copy.
     needs_acceptance: bool,
     /// The known ranges of schema ids, if a standalone broker starts on a restored directory. Its original may have

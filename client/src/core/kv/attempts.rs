@@ -18,7 +18,7 @@
 //!   else retried with another id. The producer id is not used again.
 //!
 //! In the code, a write's `stamp` is its producer id, epoch and sequence. Its `doubt` is the worst that its failed
-//! attempts may have done: `UnderWay` after a lost one, and `Appended` after an error that can follow an append. This
+//! attempts may have done: `UnderWay` if one is lost or timed out, `Appended` if a log may have one already. This
 //! file keeps both up to date, and decides whether to retry. [`StoreCore::finish`] then derives the result from them,
 //! and returns the next stamp to the pool.
 //!
@@ -144,7 +144,7 @@ impl StoreCore {
         let pause = self.cluster.random.backoff(config.retry_backoff, config.retry_backoff_max, call.failures);
         call.failures = call.failures.saturating_add(1);
         if error.unmet().is_some() {
-            // A condition has failed. The leader looks for a duplicate first, and refuses only once its log is committed
+            // A condition failed. The leader looks for a duplicate first, and refuses only once its log is committed
             // (rules C2, C3). So no earlier attempt was written, though a lost one may still arrive.
             if call.doubt == WriteUncertainty::Appended {
                 call.doubt = WriteUncertainty::None;
