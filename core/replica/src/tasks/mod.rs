@@ -15,7 +15,6 @@ use millrace_types::{Instant, Now, Offset};
 
 use self::kinds::Kind;
 pub(crate) use self::kinds::refusal_without_task;
-pub use self::queues::redriven;
 use crate::call::{PartitionOp, ReplyTo};
 use crate::event::{ReplicaEffect, ReplicaEvent};
 use crate::log::Entry;

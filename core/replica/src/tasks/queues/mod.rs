@@ -4,8 +4,6 @@
 //! or in the store, then asks every queue, and deletes the records that all have finished. Followers and mirrors only
 //! follow a leader's log start offset. The same answers give the size of each backlog.
 
-pub mod redriven;
-
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! The questions that the tasks of applications ask outside their replica, and the answers.
 
+pub mod redriven;
+
 use std::sync::Arc;
 
 use millrace_types::{Instant, LeaderEpoch, Offset};
-
-pub use crate::tasks::redriven;
 
 /// A question of a task. The host answers each with an [`AppAnswer`].
 #[derive(Debug)]
