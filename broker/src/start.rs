@@ -46,7 +46,7 @@ pub(crate) async fn start(
     let bound = BoundBroker::new(&config)?;
     let ports = Ports::bind(&config)?;
     let urls = ports.urls();
-    let member = waiting::answer_during(&ports, bound.enter(&mut config)).await;
+    let member = waiting::answer_during(&ports, bound.enter(&mut config, Missing(missing))).await;
     config.broker = config.broker.lacking(missing);
     let opened = member.and_then(|member| member.open(&config, recorder, filter));
     let opened = opened.map_err(|error| error.with_way_on(&config.absolute_data_dir()))?;

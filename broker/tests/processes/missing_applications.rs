@@ -63,6 +63,7 @@ async fn a_cluster_that_uses_a_missing_application_is_refused_at_a_start_and_at_
     assert_eq!(create(&first, "store", &STORE).await, Ok(()));
     drop(first);
     assert_names(start(&kept, Application::Keys), "keys", "conditional.append.enable of topic store");
+    assert!(folder.path().join("clean").exists(), "the refused start has ended the mark of the clean stop");
 
     let first = Broker::start_lacking(&kept, &[Application::Queues]).expect("the data are unharmed");
     let joining = [("cluster.join", first.peer().expect("a peer port"))];

@@ -16,6 +16,7 @@ use std::path::Path;
 
 use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, SoleBroker, SoleBrokerDecision};
+use millrace_metadata::application::Missing;
 use millrace_metadata::config::CLUSTER_ID;
 use millrace_metadata::membership::Founder;
 use millrace_metadata::{Broker, BrokerRole, Image};
@@ -86,9 +87,14 @@ pub(super) async fn enter(
     config: &mut Config,
     locked: LockedDir,
     bound: &[ListenerAddress],
+    missing: Missing<'_>,
 ) -> Result<JoinedDirectory, StartError> {
     let disk = locked.disk();
     let stored = preview(disk);
+    // A refusal must precede the first write, which ends the mark of a clean stop.
+    if let Some(image) = &stored {
+        missing.check_image(image).map_err(StartError::MissingApplication)?;
+    }
     super::identity::heal(config, &**disk, stored.as_ref())?;
     let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
     let own = if let Affiliation::Bound(identity) = &affiliation { Some(identity.directory_id) } else { None };

@@ -111,10 +111,10 @@ impl BoundBroker {
     /// Enters the cluster, and writes the broker's id into `config`. A joining broker may wait without a limit.
     ///
     /// # Errors
-    /// When the cluster does not admit the broker.
-    pub async fn enter(self, config: &mut Config) -> Result<JoinedBroker, StartError> {
+    /// When the cluster does not admit the broker, or uses an application that is `missing`.
+    pub async fn enter(self, config: &mut Config, missing: Missing<'_>) -> Result<JoinedBroker, StartError> {
         let Self { clock, tokens, locked, listeners } = self;
-        let entered = entering::enter(config, locked, &addresses(&listeners)).await?;
+        let entered = entering::enter(config, locked, &addresses(&listeners), missing).await?;
         Ok(JoinedBroker { clock, tokens, entered, listeners })
     }
 }
@@ -137,6 +137,7 @@ impl JoinedBroker {
         let (mut wal, mut remembered) = open_wal(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
+        // A repair of the journal may have uncovered more than `enter` has seen.
         Missing(config.broker.missing()).check_image(core.image()).map_err(StartError::MissingApplication)?;
         // A standalone broker's registration does not show a restore, so `serve` records the possible loss of schemas.
         let copied_ids =
