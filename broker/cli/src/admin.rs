@@ -21,7 +21,8 @@ use super::{kafka_route, security_advice, suggested};
 const LOOKUP_SECONDS: u64 = 5;
 
 /// The end of the error for a route that the broker lacks.
-pub const OLDER_RELEASE: &str = "the broker has an older release, which lacks this command";
+pub const OLDER_RELEASE: &str =
+    "the broker has an older release, which lacks this command, or is built without its application";
 
 /// Flags for the cluster's address, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
