@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use millrace_services::groups::{DeletedOffsets, LogOffsets, Target, obstacle};
+use millrace_services::groups::{DeletedOffsets, LogOffsets, Target, mistaken_time, obstacle};
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -221,6 +221,12 @@ async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Resul
     let old = |partition: &TopicPartition| committed.get(partition).map(|committed| committed.offset);
     let targets: BTreeMap<TopicPartition, i64> =
         partitions.iter().filter_map(|at| Some((at.clone(), logs.resolve(at, target, old(at))?.0))).collect();
+    // The route refuses this. Scripts of earlier releases may reach the end with any large offset.
+    if let Some(number) = mistaken_time(target, targets.values().copied()) {
+        super::complain(&format!(
+            "the offset {number} is outside the logs, and looks like a time; a time needs --to-timestamp"
+        ));
+    }
     for (partition, offset) in &targets {
         let before = old(partition);
         let document = json!({

@@ -101,4 +101,6 @@ fn a_command_creates_a_share_group_at_an_offset_and_moves_it() {
     reads(&[("c", 1)]);
     assert_eq!(shell.run("group reset-offsets g --shift-by -2", 0), "jobs-0: 3 -> 1\n");
     reads(&[("b", 1), ("c", 1)]);
+    let mistaken = shell.run("group reset-offsets g --to-offset 1700000000000 --dry-run", 0);
+    assert!(mistaken.contains("looks like a time"), "{mistaken}");
 }

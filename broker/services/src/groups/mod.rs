@@ -18,7 +18,7 @@ pub use reset::reset_near;
 pub use reset::set_starts;
 pub use reset::{Reset, ResetResult, reset_offsets};
 pub use summary::is_of_other_type;
-pub use target::{LogOffsets, obstacle};
+pub use target::{LogOffsets, mistaken_time, obstacle};
 pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};
 
 pub use crate::position::Target;

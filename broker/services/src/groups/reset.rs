@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::summary::{self, no_group};
-use super::target::{LogOffsets, MEMBERS, obstacle};
+use super::target::{LogOffsets, MEMBERS, mistaken_time, obstacle};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::lag::coordinators;
@@ -125,13 +125,9 @@ fn apply(caller: Caller, id: String, reset: Reset, is_exact: bool) -> Reply<'sta
             let message = format!("there is no partition {number} of a topic {name}");
             return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message));
         }
-        let to = plan.values().next().copied().filter(|_| reset.to.is_some());
+        let to = if reset.to.is_some() { plan.values().next().copied() } else { None };
         let offsets = resolve(&caller, plan, group.as_ref(), is_exact).await?;
-        // A time that is taken for an offset would move the group past all its unread records.
-        if let Some(Target::Offset(number)) = to
-            && crate::time::is_plausible(number)
-            && offsets.iter().all(|moved| moved.offset != number)
-        {
+        if let Some(number) = to.and_then(|to| mistaken_time(to, offsets.iter().map(|moved| moved.offset))) {
             let fault = "is outside the logs, and looks like a time";
             return Err(ServiceError::bad(&format!("to: the offset {number} {fault}; write a time as \"@{number}\"")));
         }

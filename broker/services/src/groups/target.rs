@@ -21,6 +21,17 @@ pub fn obstacle(group: &str, members: usize) -> Option<String> {
     }
 }
 
+/// Returns the number of a `target` that is probably a time, since no partition has `reached` it as an offset. Such a
+/// mistake moves a group past all its unread records.
+pub fn mistaken_time(target: Target, mut reached: impl Iterator<Item = Offset>) -> Option<Offset> {
+    match target {
+        Target::Offset(number) if crate::time::is_plausible(number) && reached.all(|offset| offset != number) => {
+            Some(number)
+        }
+        _ => None,
+    }
+}
+
 /// The offsets that a reset needs from the leaders of its partitions.
 pub struct LogOffsets<P> {
     starts: BTreeMap<P, Offset>,
