@@ -6,8 +6,11 @@ use std::sync::Arc;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::{Image, Topic};
 use millrace_replica::PartitionView;
-use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
+
+/// Kafka's first leader epoch, which is also the zero value of Go's clients. Raft's first term is 1.
+const EPOCH_ZERO: LeaderEpoch = 0;
 
 /// Returns the topic with this name.
 pub(super) fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ErrorCode> {
@@ -35,15 +38,25 @@ pub(super) fn led(view: &PartitionView, epoch: LeaderEpoch) -> Result<LeaderEpoc
 
 /// Checks that the client's leader `epoch` equals the replica's epoch, on leaders and followers alike (KIP-320). An
 /// `epoch` of `-1` skips the comparison. Always fails with `NOT_LEADER_OR_FOLLOWER` if the replica has seen no election
-/// yet (epoch 0).
+/// yet (epoch 0). A client may call the first epoch 0, as on Kafka.
 pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     match view.epoch() {
         0 => Err(ErrorCode::NotLeaderOrFollower),
         _ if epoch == -1 => Ok(()),
+        1 if epoch == EPOCH_ZERO => Ok(()),
         current if epoch < current => Err(ErrorCode::FencedLeaderEpoch),
         current if epoch > current => Err(ErrorCode::UnknownLeaderEpoch),
         _ => Ok(()),
     }
+}
+
+/// Returns the log's last epoch that is not above a client's `epoch`, and that epoch's end offset; see
+/// [`millrace_storage::EpochCache::end_offset`].
+///
+/// A client has epoch 0 from no record of ours, so it shows no truncation. If it ended at the log's start, a group that
+/// has committed with it would read everything again.
+pub(super) fn epoch_end(view: &PartitionView, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
+    if epoch == EPOCH_ZERO { (epoch, view.log.log_end()) } else { view.log.epoch_end_offset(epoch) }
 }
 
 /// Returns the in-sync members of `replicas`, in the same order.

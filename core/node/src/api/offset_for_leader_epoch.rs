@@ -38,8 +38,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.reply(&OffsetForLeaderEpochResponse::default().with_topics(topics))
 }
 
-/// Returns the log's last epoch that is not above the requested one, and that epoch's end offset; see
-/// [`millrace_storage::EpochCache::end_offset`].
+/// Returns the answer for one partition; see [`lookup::epoch_end`].
 fn end_of(
     cx: &Context<'_>,
     image: &Image,
@@ -52,6 +51,6 @@ fn end_of(
     if let Some(end) = Policy::new(image, topic).foreign_end(&view, wanted.leader_epoch)? {
         return Ok((wanted.leader_epoch, end));
     }
-    let (epoch, end) = view.log.epoch_end_offset(wanted.leader_epoch);
+    let (epoch, end) = lookup::epoch_end(&view, wanted.leader_epoch);
     if view.hides(end) { Err(ErrorCode::KafkaStorageError) } else { Ok((epoch, end)) }
 }

@@ -156,7 +156,7 @@ impl Reader<'_> {
         }
         let (epoch, end) = match self.policy.foreign_end(self.view, last_epoch)? {
             Some(end) => (last_epoch, end),
-            None => self.view.log.epoch_end_offset(last_epoch),
+            None => lookup::epoch_end(self.view, last_epoch),
         };
         if epoch < 0 || end < 0 || offset < self.view.log.log_start() {
             return Err(ErrorCode::OffsetOutOfRange);

@@ -149,21 +149,34 @@ fn refusals_have_kafkas_codes() {
     assert_eq!(code(13, &by_id(fetch("t", &[(0, 0)]), unknown)), ErrorCode::UnknownTopicId);
     assert_eq!(code(13, &by_id(fetch("t", &[(5, 0)]), topic)), ErrorCode::UnknownTopicOrPartition);
     let mut epoch = fetch("t", &[(0, 0)]);
-    epoch.topics[0].partitions[0].current_leader_epoch = 0;
-    assert_eq!(code(12, &epoch), ErrorCode::FencedLeaderEpoch);
     epoch.topics[0].partitions[0].current_leader_epoch = 2;
     assert_eq!(code(12, &epoch), ErrorCode::UnknownLeaderEpoch);
     assert_eq!(code(12, &fetch("t", &[(0, 0)]).with_replica_id(BrokerId(2))), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn a_fenced_client_gets_the_current_leader() {
-    let (mut world, connection, topic) = fixture(1);
-    let mut request = by_id(fetch("t", &[(0, 0)]), topic);
+fn a_client_may_call_the_first_epoch_0() {
+    let (mut world, connection, _) = fixture(1);
+    write(&mut world, 0, &["a"]);
+    let mut request = fetch("t", &[(0, 0)]);
     request.topics[0].partitions[0].current_leader_epoch = 0;
+    let response = world.request(connection, 12, &request);
+    let data = &response.responses[0].partitions[0];
+    assert_eq!(data.error_code, 0);
+    assert!(data.records.as_ref().is_some_and(|records| !records.is_empty()));
+}
+
+#[test]
+fn a_fenced_client_gets_the_current_leader() {
+    let (world, _, topic) = fixture(1);
+    let mut world = world.crash(millrace_storage::CrashKind::Process);
+    let connection = world.connect();
+    let mut request = by_id(fetch("t", &[(0, 0)]), topic);
+    request.topics[0].partitions[0].current_leader_epoch = 1;
     let response = world.request(connection, 16, &request);
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::FencedLeaderEpoch.code());
     let leader = &response.responses[0].partitions[0].current_leader;
-    assert_eq!((leader.leader_id.0, leader.leader_epoch), (1, 1));
+    assert_eq!((leader.leader_id.0, leader.leader_epoch), (1, 2));
     let node = &response.node_endpoints[0];
     assert_eq!((node.node_id.0, &node.host[..], node.port), (1, "broker.test", 9092));
     let older = world.request(connection, 15, &request);

@@ -158,6 +158,7 @@ fn leader_and_follower_return_the_diverging_epoch() {
         assert_eq!(ask(&mut world, 1, 11), (0, (1, 10)), "epoch 1 ended earlier");
         assert_eq!(ask(&mut world, 2, 11), (0, (2, 10)), "an epoch without records ended where it began");
         assert_eq!(ask(&mut world, 3, 11), (0, (-1, -1)));
+        assert_eq!(ask(&mut world, 0, 11), (0, (-1, -1)), "epoch 0 shows no truncation");
         assert_eq!(ask(&mut world, 9, 11), (out_of_range, (-1, -1)), "an unknown epoch");
         assert_eq!(ask(&mut world, 1, -1), (out_of_range, (-1, -1)));
     }

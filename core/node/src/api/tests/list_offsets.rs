@@ -125,9 +125,7 @@ fn the_latest_offset_is_the_high_watermark() {
 #[test]
 fn leader_epochs_are_checked() {
     let (mut world, connection) = fixture();
-    for (epoch, expected) in
-        [(0, ErrorCode::FencedLeaderEpoch), (1, ErrorCode::None), (2, ErrorCode::UnknownLeaderEpoch)]
-    {
+    for (epoch, expected) in [(0, ErrorCode::None), (1, ErrorCode::None), (2, ErrorCode::UnknownLeaderEpoch)] {
         let response = world.request(connection, 8, &request(&[(0, -1, epoch)]));
         assert_eq!(ErrorCode::from_code(response.topics[0].partitions[0].error_code), expected, "epoch {epoch}");
     }
@@ -170,7 +168,8 @@ fn epochs_end_where_the_next_begins() {
     let connection = world.connect();
     assert_eq!(epoch_end(&mut world, connection, 2, 1), (ErrorCode::None, 1, 6));
     assert_eq!(epoch_end(&mut world, connection, -1, 2), (ErrorCode::None, 2, 6));
-    assert_eq!(epoch_end(&mut world, connection, -1, 0), (ErrorCode::None, 0, 0), "before the first epoch");
+    assert_eq!(epoch_end(&mut world, connection, -1, 0), (ErrorCode::None, 0, 6), "epoch 0 rewinds no group");
+    assert_eq!(epoch_end(&mut world, connection, 0, 1), (ErrorCode::FencedLeaderEpoch, -1, -1));
     assert_eq!(epoch_end(&mut world, connection, -1, 3), (ErrorCode::None, -1, -1), "after the last epoch");
     assert_eq!(epoch_end(&mut world, connection, 1, 1), (ErrorCode::FencedLeaderEpoch, -1, -1));
     assert_eq!(epoch_end(&mut world, connection, 3, 1), (ErrorCode::UnknownLeaderEpoch, -1, -1));
