@@ -128,6 +128,12 @@ impl TransactionMetadata {
         Self { producer, previous: None, ..self }
     }
 
+    /// As [`Self::fenced`], but the current client may still ask for a new epoch with `InitProducerId` (KIP-588).
+    pub(super) fn fenced_until_init(self) -> Self {
+        let previous = Some(self.producer);
+        Self { previous, ..self.fenced() }
+    }
+
     /// Returns the state after every partition has committed its marker.
     pub(super) fn completed(&self, outcome: TransactionOutcome) -> Self {
         let state = TransactionState::Complete(outcome);

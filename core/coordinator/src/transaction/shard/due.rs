@@ -139,9 +139,9 @@ impl TransactionShard {
             );
         }
         let abort = stored.prepared(TransactionOutcome::Abort, stored.flow);
-        // As in Kafka, a client of the new flow may acknowledge the abort and continue. One of the old flow is fenced.
+        // A client of the new flow may acknowledge the abort and continue. One of the old flow needs InitProducerId.
         let continued = (stored.flow == TransactionFlow::V2).then(|| abort.clone().with_next_epoch(&*self.ids));
-        let abort = continued.and_then(Result::ok).unwrap_or_else(|| abort.fenced());
+        let abort = continued.and_then(Result::ok).unwrap_or_else(|| abort.fenced_until_init());
         self.counts.timed_out += 1;
         self.write(now, id, abort, out);
     }

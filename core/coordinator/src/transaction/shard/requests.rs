@@ -255,5 +255,7 @@ impl TransactionShard {
 /// request.
 fn repeated_end(stored: &TransactionMetadata, end: &EndTransaction) -> Option<Producer> {
     let has_ended_so = stored.state == Prepare(end.outcome) || stored.state == Complete(end.outcome);
-    (has_ended_so && stored.previous == Some(end.producer)).then(|| stored.client())
+    let next = stored.client();
+    // A timeout in the old flow may have taken the highest epoch, which no client gets (transactions T7).
+    (has_ended_so && stored.previous == Some(end.producer) && next.epoch < i16::MAX).then_some(next)
 }

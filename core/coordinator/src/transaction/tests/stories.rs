@@ -191,6 +191,33 @@ fn a_timeout_runs_from_the_start_of_the_transaction() {
 }
 
 #[test]
+fn a_producer_gets_a_new_epoch_after_its_timeout_unless_another_has_its_id() {
+    for (flow, is_replaced) in [(V1, false), (V1, true), (V2, false), (V2, true)] {
+        let mut host = Host::new();
+        let producer = host.begin(flow);
+        host.advance(TIMEOUT_MS);
+        host.write_markers();
+        host.fail_over();
+        if is_replaced {
+            host.producer(init(None));
+        }
+        let expected = if is_replaced { FENCED } else { TransactionResponse::Producer(next(producer, 2)) };
+        assert_eq!(host.ask(init(Some(producer))), expected, "{flow:?}");
+    }
+}
+
+#[test]
+fn a_timeout_in_the_last_epoch_hands_out_a_new_producer_id() {
+    let mut host = Host::at_epoch(i16::MAX - 2);
+    let last = host.begin(V1);
+    host.advance(TIMEOUT_MS);
+    host.write_markers();
+    assert_eq!(host.ask(end(last, Abort, V2, 1)), FENCED);
+    let new = host.producer(init(Some(last)));
+    assert!(new.id != last.id && new.epoch == 0, "{new:?}");
+}
+
+#[test]
 fn a_clock_that_is_behind_delays_a_timeout_at_most_once() {
     let mut host = Host::new();
     host.begin(V1);
