@@ -48,7 +48,7 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
         let image = caller.node.directory.image();
         let deletion = kinds::Request::DeleteRecords { passes_corruption: false };
         let refusal = image.topic(&name).and_then(|topic| kinds::check(&image, topic, deletion).err());
-        let topic = image.topic(&name).filter(|topic| topic.settings.delete);
+        let topic = image.topic(&name).filter(|topic| topic.settings.allows_trimming());
         let has_jobs =
             topic.is_some_and(|topic| !stakes::of_deletion(&image, topic, Place::Topic(topic.id)).is_empty());
         let has_locks = topic.is_some_and(|topic| topic.settings.conditional_bytes.is_some_and(|bytes| bytes > 0));

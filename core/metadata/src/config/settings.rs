@@ -165,6 +165,12 @@ fn millionths(ratio: f64) -> u32 {
 }
 
 impl TopicSettings {
+    /// Whether `cleanup.policy` lets DeleteRecords raise the log start. Only `compact` alone does not.
+    #[must_use]
+    pub const fn allows_trimming(&self) -> bool {
+        self.delete || !self.compact
+    }
+
     /// The settings of a topic without a folder, with these `overrides` on a broker with these `layers`.
     #[must_use]
     pub fn resolve(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {

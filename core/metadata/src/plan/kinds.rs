@@ -87,7 +87,7 @@ fn internal(_: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
 
 fn compacted(_: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
     match request {
-        Request::DeleteRecords { passes_corruption: false } if !topic.settings.delete => {
+        Request::DeleteRecords { passes_corruption: false } if !topic.settings.allows_trimming() => {
             let text = format!("The cleanup.policy of topic '{}' lacks delete.", topic.name);
             Err(ItemError::new(ErrorCode::PolicyViolation, text))
         }

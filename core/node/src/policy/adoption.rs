@@ -29,7 +29,7 @@ pub(super) fn writable(image: &Image, topic: &Topic, view: &PartitionView) -> Wr
 /// Whether the partition has its cut, and the topic refuses deletions for no other reason than being a mirror.
 pub(super) fn is_deletable_on_leader(image: &Image, topic: &Topic, view: &PartitionView) -> bool {
     let is_promoted = topic.is_mirror() && view.has_cut();
-    is_promoted && topic.settings.delete && image.defaults().rules.check_deletion(&topic.name).is_ok()
+    is_promoted && topic.settings.allows_trimming() && image.defaults().rules.check_deletion(&topic.name).is_ok()
 }
 
 /// Returns the end of the source's epochs. The log would end them at its start, and a consumer that has moved here

@@ -121,6 +121,15 @@ fn every_cell_works_or_is_refused_with_its_reason() {
 }
 
 #[test]
+fn only_compaction_alone_refuses_a_deletion_of_records() {
+    for (policy, is_allowed) in [("", true), ("delete", true), ("compact,delete", true), ("compact", false)] {
+        let (mut cluster, name) = with("plain");
+        assert_eq!(set(&mut cluster, name, &format!("cleanup.policy={policy}")), Ok(()));
+        assert_eq!(ask(&mut cluster, name, "delete records").is_ok(), is_allowed, "{policy}");
+    }
+}
+
+#[test]
 fn conditions_on_keys_are_given_up_with_a_change() {
     for (kind, change) in [("store", "cleanup.policy=delete"), ("conditional", TIER)] {
         let (mut cluster, name) = with(kind);
