@@ -23,17 +23,22 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let image = cx.image();
     let mut response = OffsetDeleteResponse::default();
     let mut topics = Vec::new();
-    let mut positions = Vec::new();
-    for (at, topic) in request.topics.into_iter().enumerate() {
-        let partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let error = cx.topic_for(Operation::Read, &image, &topic.name).err().unwrap_or(ErrorCode::None);
-        let results = partitions.iter().map(|partition| {
-            OffsetDeleteResponsePartition::default().with_partition_index(*partition).with_error_code(error.code())
-        });
-        let results = results.collect();
-        if error == ErrorCode::None {
+    for topic in request.topics {
+        let found = cx.topic_for(Operation::Read, &image, &topic.name);
+        let mut results = Vec::new();
+        let mut partitions = Vec::new();
+        for number in topic.partitions.iter().map(|partition| partition.partition_index) {
+            let known = found.and_then(|topic| topic.assignment(number).ok_or(ErrorCode::UnknownTopicOrPartition));
+            if known.is_ok() {
+                partitions.push(number);
+            }
+            let error = known.err().unwrap_or(ErrorCode::None);
+            results.push(
+                OffsetDeleteResponsePartition::default().with_partition_index(number).with_error_code(error.code()),
+            );
+        }
+        if !partitions.is_empty() {
             topics.push(TopicPartitions { name: groups::text(&topic.name), partitions });
-            positions.push(at);
         }
         response.topics.push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(results));
     }
@@ -43,26 +48,21 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Operation::Delete,
         &delete.group.clone(),
         GroupRequest::DeleteOffsets(delete),
-        move |version, answer| finish(version, answer, response, &positions),
+        move |version, answer| finish(version, answer, response),
     )
 }
 
-fn finish(
-    version: i16,
-    answer: Answered,
-    mut response: OffsetDeleteResponse,
-    positions: &[usize],
-) -> Result<Frame, WireError> {
+fn finish(version: i16, answer: Answered, mut response: OffsetDeleteResponse) -> Result<Frame, WireError> {
     let deleted = match answer {
         Ok(GroupResponse::DeleteOffsets(deleted)) => deleted,
         Ok(_) => return failed(version, ErrorCode::UnknownServerError),
         Err(error) => return failed(version, error),
     };
-    for (at, topic) in positions.iter().zip(deleted) {
-        let Some(slot) = response.topics.get_mut(*at) else { continue };
-        for (partition, (_, error)) in slot.partitions.iter_mut().zip(topic.partitions) {
-            partition.error_code = error.code();
-        }
+    // The coordinator was asked for the partitions that have no error yet, in their order.
+    let rows = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let asked = rows.filter(|row| row.error_code == ErrorCode::None.code());
+    for (row, (_, error)) in asked.zip(deleted.into_iter().flat_map(|topic| topic.partitions)) {
+        row.error_code = error.code();
     }
     wire::encode_body(&response, version)
 }

@@ -61,6 +61,13 @@ fn offsets_of_subscribed_and_unknown_topics_are_not_deleted() {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let subscribed = ErrorCode::GroupSubscribedToTopic;
     assert_eq!(errors, [unknown, subscribed, ErrorCode::None]);
+    let mut mistyped = request;
+    for topic in &mut mistyped.topics {
+        topic.partitions.insert(0, OffsetDeleteRequestPartition::default().with_partition_index(99));
+    }
+    let rows = apis.ask(0, &mistyped).topics.into_iter().flat_map(|topic| topic.partitions);
+    let errors: Vec<_> = rows.map(|row| ErrorCode::from_code(row.error_code)).collect();
+    assert_eq!(errors, [unknown, unknown, unknown, subscribed, unknown, ErrorCode::None]);
     let missing = apis.ask(0, &OffsetDeleteRequest::default().with_group_id(group("none")));
     assert_eq!(missing.error_code, ErrorCode::GroupIdNotFound.code());
 }
