@@ -304,7 +304,7 @@ pub struct DescribedConsumer {
     pub topics: Vec<Arc<str>>,
     /// The regular expression by which the member subscribes to further topics.
     pub pattern: Option<Arc<str>>,
-    /// The partitions that the member may consume now.
+    /// The partitions that the member may consume now, with those that it has yet to give up.
     pub assignment: Vec<AssignedTopic>,
     /// The partitions that the member is meant to get.
     pub target: Vec<AssignedTopic>,

@@ -1,5 +1,6 @@
 //! The description of a group for administrators.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_types::TopicPartition;
@@ -38,7 +39,7 @@ impl ConsumerGroup {
             client_host: member.client_host.clone(),
             topics: member.subscription.names.iter().cloned().collect(),
             pattern: member.subscription.pattern.clone(),
-            assignment: named(self.assigned(id), catalog),
+            assignment: named(self.owned_by(id), catalog),
             target: named(self.targets.get(id).into_iter().flatten(), catalog),
             is_classic: member.classic.is_some(),
         };
@@ -59,7 +60,7 @@ impl ConsumerGroup {
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             metadata: encode_subscription(&member.subscription.names),
-            assignment: classic_assignment(self.assigned(id), catalog),
+            assignment: classic_assignment(self.owned_by(id), catalog),
         };
         DescribedGroup {
             group: self.id.clone(),
@@ -76,8 +77,10 @@ impl ConsumerGroup {
         }
     }
 
-    fn assigned(&self, id: &str) -> impl Iterator<Item = &TopicPartition> {
-        self.current.get(id).into_iter().flat_map(|current| current.assigned.keys())
+    /// The sorted partitions of a member. Those that it has yet to give up count, so a slow member can be found.
+    fn owned_by(&self, id: &str) -> impl Iterator<Item = &TopicPartition> {
+        let owned: BTreeSet<_> = self.current.get(id).into_iter().flat_map(CurrentValue::owned).collect();
+        owned.into_iter()
     }
 
     /// Checks the invariants of [`ConsumerGroup`] and its indexes, for tests.

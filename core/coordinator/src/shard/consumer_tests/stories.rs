@@ -38,6 +38,15 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
 }
 
 #[test]
+fn a_member_is_described_with_the_partitions_that_it_has_yet_to_give_up() {
+    let mut stage = revoking();
+    let of_one = |stage: &Stage| stage.describe().unwrap().members[0].assignment[0].partitions.clone();
+    assert_eq!(of_one(&stage), [0, 1, 2, 3]);
+    told(stage.beat(full("one", 2, &[0, 1])));
+    assert_eq!(of_one(&stage), [0, 1]);
+}
+
+#[test]
 fn lost_responses_cost_no_rebalance() {
     let mut stage = revoking();
     assert_eq!(told(stage.beat(full("one", 2, &[0, 1]))).0, 3);
