@@ -95,7 +95,7 @@ impl Hints {
     }
 
     /// Publishes whether a broker recently became unreachable.
-    pub(crate) fn set_just_lost(&self, broker: BrokerId, is_lost: bool) {
+    pub fn set_just_lost(&self, broker: BrokerId, is_lost: bool) {
         let mut lost = self.lost.write();
         if is_lost {
             lost.insert(broker);

@@ -78,8 +78,7 @@ pub(super) fn in_sync(
     last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
-/// Returns the unreachable brokers that responses should omit. A broker that has only just become unreachable is not in
-/// the result, so responses still list it.
+/// Returns the unreachable brokers that responses should omit.
 ///
 /// Unreachable brokers are omitted because clients send some requests, such as `ListGroups`, to every broker they know.
 /// Such a request fails if any of those brokers is down.
@@ -88,10 +87,9 @@ pub(super) fn in_sync(
 /// may then need the other brokers' addresses to move there.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
-    let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
+    let silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
     if silent.len() * 2 >= registered.len() || directory.vitals().is_cut_off() {
         return BTreeSet::new();
     }
-    silent.retain(|id| !directory.hints().has_just_lost(*id));
     silent
 }

@@ -25,6 +25,20 @@ fn every_version_names_the_brokers() {
 }
 
 #[test]
+fn only_metadata_lists_a_broker_that_has_just_stopped() {
+    let mut admin = Admin::new(&[]);
+    for id in [2, 3] {
+        admin.broker(id);
+        admin.world.set_reachable(id, id == 2);
+    }
+    admin.world.shared.directory.hints().set_just_lost(millrace_types::BrokerId(3), true);
+    let described = admin.request(2, &DescribeClusterRequest::default());
+    assert_eq!(described.brokers.iter().map(|broker| broker.broker_id.0).collect::<Vec<_>>(), [1, 2]);
+    let listed = admin.request(12, &kafka_protocol::messages::MetadataRequest::default());
+    assert_eq!(listed.brokers.iter().map(|broker| broker.node_id.0).collect::<Vec<_>>(), [1, 2, 3]);
+}
+
+#[test]
 fn controllers_cannot_be_described() {
     let mut admin = Admin::new(&[]);
     let mut code = |endpoint_type| {

@@ -65,6 +65,8 @@ impl ClusterSnapshot {
     fn now(cx: &Context<'_>, options: Options) -> Self {
         let image = cx.image();
         let mut silent = lookup::silent(cx.directory, &image);
+        // Clients must reach the new leaders before they drop a broker.
+        silent.retain(|id| !cx.directory.hints().has_just_lost(*id));
         silent.extend(referral::hidden(cx));
         if !options.all_brokers {
             silent.extend(referral::unlisted(cx, &image));
