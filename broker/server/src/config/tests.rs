@@ -72,6 +72,7 @@ fn values_that_contradict_each_other_are_refused_once_all_are_known() {
     let longest = "group.max.session.timeout.ms";
     let text = error(Some("group.max.session.timeout.ms = 5000"), &[], &[]);
     assert!(text.contains("is greater than group.max.session.timeout.ms (5000)"), "{text}");
+    assert!(load(Some(&format!("{shortest} = 0")), &[], &[]).is_ok(), "the tests of Kafka Streams set this");
     let lower = format!("{longest} = 5000\n{shortest} = 1000\n");
     assert!(load(Some(&lower), &[], &[]).is_ok(), "each of them alone would contradict the other's default");
 }

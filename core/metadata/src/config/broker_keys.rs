@@ -119,7 +119,7 @@ keys! {
     GROUP_MAX_SESSION_TIMEOUT_MS: i64 = key("group.max.session.timeout.ms", int(1, 1_800_000),
         "The longest session timeout that a group member may request.").unit(Unit::Millis);
     GROUP_MAX_SIZE: i64 = key("group.max.size", int(1, INT), "The most members of one classic group.");
-    GROUP_MIN_SESSION_TIMEOUT_MS: i64 = key("group.min.session.timeout.ms", int(1, 6_000),
+    GROUP_MIN_SESSION_TIMEOUT_MS: i64 = key("group.min.session.timeout.ms", int(0, 6_000),
         "The shortest session timeout that a group member may request.").unit(Unit::Millis);
     GROUP_SHARE_DELIVERY_COUNT_LIMIT: i64 = key("group.share.delivery.count.limit", Kind::Int(range(5, 2, 10)),
         "How many times a record may be delivered to a share group.");
