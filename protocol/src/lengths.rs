@@ -1,9 +1,9 @@
 //! Validates the length fields of a message against the message's size before it is decoded.
 //!
-//! The codec (the crate `kafka-protocol`) trusts the length of an array: it first allocates memory for all elements. So
-//! a frame of twenty bytes could request hundreds of gigabytes. This module's check follows the message's layout (its
-//! list of fields and types), reads only lengths, allocates nothing, and visits each field once. The broker checks
-//! requests, the client responses.
+//! The codec (the crate `kafka-protocol`) allocates memory for all elements of an array before it reads the first. It
+//! only demands one byte of the frame for each, but a decoded element can take a hundred. So a frame of 100 MB could
+//! request ten gigabytes. This module's check follows the message's layout (its list of fields and types), reads only
+//! lengths, allocates nothing, and visits each field once. The broker checks requests, the client responses.
 
 mod layout;
 #[cfg(any(test, feature = "testing"))]

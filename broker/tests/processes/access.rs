@@ -57,14 +57,27 @@ struct Row {
     subjects: Subjects,
 }
 
-/// Returns the requests of all keys, in the lowest and the highest version that both the broker and the codec have.
+/// Returns the highest version of `key` for which `access/kafka.txt` has answers.
+const fn newest_recorded(key: ApiKey) -> i16 {
+    match key {
+        ApiKey::DescribeShareGroupOffsets => 0,
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::WriteTxnMarkers => 1,
+        ApiKey::DeleteGroups => 2,
+        ApiKey::ApiVersions | ApiKey::DescribeLogDirs => 4,
+        ApiKey::TxnOffsetCommit => 5,
+        ApiKey::ListOffsets => 10,
+        _ => i16::MAX,
+    }
+}
+
+/// Returns the requests of all keys, in the lowest and the highest version that both the broker and the table have.
 fn rows(existing: &Subjects, missing: &Subjects) -> Vec<Row> {
     let mut rows = Vec::new();
     for api in APIS {
         let key = api.key;
         let known = api.key.valid_versions();
         let before = rows.len();
-        for version in BTreeSet::from([api.min.max(known.min), api.max.min(known.max)]) {
+        for version in BTreeSet::from([api.min.max(known.min), api.max.min(newest_recorded(key))]) {
             let probes = |subjects| requests::all(version, subjects).into_iter().filter(|one| one.key == key as i16);
             for (Probe { label, request, .. }, other) in probes(existing).zip(probes(missing)) {
                 let row = |case: &str, request, subjects: &Subjects| {

@@ -57,7 +57,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             group: groups::text(&request.group_id),
             member_id: groups::text(&request.member_id),
             instance_id: groups::optional(request.group_instance_id.as_ref()),
-            generation: request.generation_id,
+            generation: request.generation_id_or_member_epoch,
             retention: None,
             knows_missing_group: true,
             topics,

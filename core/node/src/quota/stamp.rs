@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, ProduceResponse};
 use kafka_protocol::protocol::Decodable;
 
+use crate::api::api;
 use crate::wire::{self, Frame, Response};
 
 /// The place of `throttle_time_ms` in the body of a response.
@@ -23,7 +24,7 @@ fn place(key: ApiKey, version: i16) -> Option<FieldPosition> {
             return None;
         }
         // An unknown version of ApiVersions is answered with version 0.
-        ApiKey::ApiVersions if version > key.valid_versions().max => return None,
+        ApiKey::ApiVersions if api(key as i16).is_none_or(|served| version > served.max) => return None,
         ApiKey::Produce | ApiKey::ApiVersions | ApiKey::FindCoordinator | ApiKey::Heartbeat => 1,
         ApiKey::LeaveGroup | ApiKey::SyncGroup | ApiKey::DescribeGroups | ApiKey::ListGroups => 1,
         ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::OffsetForLeaderEpoch => 2,

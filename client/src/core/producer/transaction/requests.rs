@@ -200,7 +200,7 @@ fn offset_commit(offsets: &GroupOffsets) -> m::TxnOffsetCommitRequest {
         |(name, rows)| TxnOffsetCommitRequestTopic::default().with_name(TopicName(text(name))).with_partitions(rows);
     m::TxnOffsetCommitRequest::default()
         .with_group_id(text(&offsets.group_id).into())
-        .with_generation_id(offsets.generation)
+        .with_generation_id_or_member_epoch(offsets.generation)
         .with_member_id(text(&offsets.member_id))
         .with_group_instance_id(offsets.instance_id.as_deref().map(text))
         .with_topics(topics.into_iter().map(row).collect())
