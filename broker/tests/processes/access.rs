@@ -97,19 +97,11 @@ fn rows(existing: &Subjects, missing: &Subjects) -> Vec<Row> {
     rows
 }
 
-/// Encodes the body of a request. The codec lacks version 10 of the offset requests, which is version 9 with the
-/// topic's id in place of its name.
+/// Encodes the body of a request.
 fn encode(row: &Row) -> Vec<u8> {
-    let by_id = matches!(row.key, ApiKey::OffsetCommit | ApiKey::OffsetFetch) && row.version == 10;
     let mut body = BytesMut::new();
-    let encoded = row.request.encode(&mut body, row.version - i16::from(by_id));
-    encoded.unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
-    let mut body = body.to_vec();
-    let name = row.subjects.topic.as_bytes();
-    if let Some(at) = body.windows(name.len()).position(|bytes| by_id && bytes == name) {
-        body.splice(at - 1..at + name.len(), row.subjects.id.into_bytes());
-    }
-    body
+    row.request.encode(&mut body, row.version).unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
+    body.to_vec()
 }
 
 /// Sends the request of `row`. Returns the response in its debug format, or `None` if the broker closes the connection.

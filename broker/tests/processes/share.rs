@@ -1,7 +1,6 @@
 //! A share group on three broker processes that are killed in turn. `MILLRACE_KILL_ROUNDS` sets the number of kills.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -21,7 +20,7 @@ use uuid::Uuid;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::setting;
-use crate::common::{Client, frame, program, text, until};
+use crate::common::{Client, program, text, until};
 
 const PARTITIONS: i32 = 3;
 const ACCEPT: i8 = 1;
@@ -55,18 +54,14 @@ fn coordinator(cluster: &Cluster) -> Option<Client> {
     Some(cluster.broker(usize::try_from(found.node_id.0).ok().filter(|id| *id > 0)?).connect())
 }
 
-/// Returns the lag of `partition` if it is known. The codec lacks version 1 of the request, which has the same fields.
+/// Returns the lag of `partition` if it is known.
 fn lag(cluster: &Cluster, partition: i32) -> Option<i64> {
     let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text("t")));
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text("g")));
     let group = group.with_topics(Some(vec![topic.with_partitions(vec![partition])]));
-    let mut request = frame(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 0, 1).to_vec();
-    request[7] = 1;
-    let mut coordinator = coordinator(cluster)?;
-    coordinator.stream.write_all(&request).ok()?;
-    // The lag is followed by two empty errors and the ends of four structs.
-    let response = coordinator.receive_frame()?;
-    Some(i64::from_be_bytes(*response.strip_suffix(&[0; 10])?.last_chunk()?)).filter(|lag| *lag >= 0)
+    let response =
+        coordinator(cluster)?.try_call(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 1)?;
+    Some(response.groups.first()?.topics.first()?.partitions.first()?.lag).filter(|lag| *lag >= 0)
 }
 
 /// Creates the group at offset 0 with one member, and returns the id of the topic.

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{ConnectionId, Machine, NetOutput};
 use crate::error::ClientError;
 use crate::record::{BatchBuilder, Codec, ProducerStamp, RecordFields};
-use crate::wire::{readable, text};
+use crate::wire::{COMMIT_BY_ID, SHARE_RENEWS, supported, text};
 
 /// A request that the client under test has sent.
 #[derive(Debug)]
@@ -228,12 +228,18 @@ fn read(connection: ConnectionId, port: u16, mut frame: Bytes) -> Sent {
     Sent { connection, port, request, correlation_id: header.correlation_id, version }
 }
 
-/// Builds an ApiVersions response that offers every API version that this client supports and the codec can read.
+/// Builds an ApiVersions response that offers the versions of this client, up to those of Kafka 4.1.
 pub(crate) fn versions() -> m::ApiVersionsResponse {
     let row = |key: i16| {
-        let range = readable(ApiKey::try_from(key).ok()?)?;
+        let api = ApiKey::try_from(key).ok()?;
+        let range = supported(api)?;
+        let max = match api {
+            ApiKey::OffsetCommit => COMMIT_BY_ID - 1,
+            ApiKey::ShareFetch | ApiKey::ShareAcknowledge => SHARE_RENEWS - 1,
+            _ => range.max,
+        };
         let row = m::api_versions_response::ApiVersion::default();
-        Some(row.with_api_key(key).with_min_version(range.min).with_max_version(range.max))
+        Some(row.with_api_key(key).with_min_version(range.min).with_max_version(max))
     };
     m::ApiVersionsResponse::default().with_api_keys((0..100).filter_map(row).collect())
 }

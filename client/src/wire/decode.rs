@@ -6,7 +6,6 @@ use kafka_protocol::protocol::Decodable;
 use millrace_protocol::lengths;
 
 use super::apis::decode_body;
-use super::newer::{SHARE_RENEWS, without_lock_duration};
 use crate::error::{ClientError, Result};
 
 /// Decodes a response of the given `api` and `version`. `frame` excludes the length prefix. `name` is the API's name
@@ -21,11 +20,6 @@ pub(crate) fn decode_response(api: ApiKey, name: &'static str, version: i16, mut
     // 35, UNSUPPORTED_VERSION (KIP-511).
     let version = if api == ApiKey::ApiVersions && frame.get(..2).is_some_and(|mut code| code.get_i16() == 35) {
         0
-    } else if version >= SHARE_RENEWS && matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
-        if api == ApiKey::ShareAcknowledge {
-            frame = without_lock_duration(&frame).ok_or_else(|| failed(&"it ends before its topics"))?;
-        }
-        1
     } else {
         version
     };

@@ -4,9 +4,8 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, RequestKind};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
-use super::apis::api_of;
+use super::apis::{api_of, encode_body};
 use super::fit::fit;
-use super::newer;
 use crate::error::{ClientError, Result};
 
 /// Encodes `request` in the given API version, as a length-prefixed frame.
@@ -30,7 +29,7 @@ pub(crate) fn encode_request(
     let mut out = BytesMut::with_capacity(64 + payload_bytes(&request));
     out.extend_from_slice(&[0; 4]);
     header.encode(&mut out, api.request_header_version(version)).map_err(|error| failed(&error))?;
-    newer::encode(request, &mut out, version).map_err(|error| failed(&error))?;
+    encode_body(&request, &mut out, version).map_err(|error| failed(&error))?;
     let length = i32::try_from(out.len() - 4).map_err(|error| failed(&error))?;
     if let Some(head) = out.get_mut(..4) {
         head.copy_from_slice(&length.to_be_bytes());

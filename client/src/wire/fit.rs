@@ -130,6 +130,7 @@ fn fit_group(request: &mut RequestKind, version: i16) {
             }
         }
         RequestKind::OffsetFetch(fetch) => fetch.group_id = GroupId::default(),
+        RequestKind::ShareAcknowledge(acknowledge) if version < super::SHARE_RENEWS => acknowledge.is_renew_ack = false,
         _ => {}
     }
 }

@@ -5,17 +5,15 @@ mod decode;
 mod encode;
 mod fit;
 mod frame;
-mod newer;
 mod version;
 
 pub(crate) use apis::{api_of, throttle_time_ms};
 pub(crate) use decode::decode_response;
 pub(crate) use encode::encode_request;
 pub use frame::FrameReader;
-pub(crate) use newer::{COMMIT_BY_ID, RENEW, SHARE_RENEWS, STRICT_LIMIT};
-pub(crate) use version::ApiVersions;
 #[cfg(test)]
-pub(crate) use version::readable;
+pub(crate) use version::supported;
+pub(crate) use version::{ApiVersions, COMMIT_BY_ID, SHARE_RENEWS};
 
 use kafka_protocol::messages::SaslHandshakeResponse;
 use kafka_protocol::protocol::StrBytes;

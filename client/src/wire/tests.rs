@@ -184,7 +184,7 @@ fn the_check_of_lengths_accepts_the_responses_of_the_codec() {
     let mut checked = 0;
     for version in 0..=16 {
         for (api, response) in responses(version) {
-            if readable(api).is_none_or(|range| version < range.min || version > range.max) {
+            if supported(api).is_none_or(|range| version < range.min || version > range.max) {
                 continue;
             }
             let mut body = BytesMut::new();
@@ -250,10 +250,19 @@ fn requests_can_be_encoded_for_every_version() {
                 .with_topics(vec![m::delete_topics_request::DeleteTopicState::default().with_name(Some(name("t")))]),
         ),
         RequestKind::ListGroups(m::ListGroupsRequest::default().with_states_filter(vec![text("Stable")])),
+        RequestKind::OffsetCommit(
+            m::OffsetCommitRequest::default().with_topics(vec![
+                m::offset_commit_request::OffsetCommitRequestTopic::default()
+                    .with_name(name("t"))
+                    .with_topic_id(Uuid::from_u128(1)),
+            ]),
+        ),
+        RequestKind::ShareFetch(m::ShareFetchRequest::default().with_share_acquire_mode(1)),
+        RequestKind::ShareAcknowledge(m::ShareAcknowledgeRequest::default().with_is_renew_ack(true)),
     ];
     for request in requests {
         let (api, label) = api_of(&request).expect("known");
-        let range = readable(api).expect("supported");
+        let range = supported(api).expect("supported");
         for version in range.min..=range.max {
             let frame = encode_request(request.clone(), version, 5, &StrBytes::new());
             let frame = frame.unwrap_or_else(|error| panic!("{label} {version}: {error}"));
@@ -291,7 +300,7 @@ proptest! {
         api in 0i16..48, version in 0i16..17, bytes in proptest::collection::vec(any::<u8>(), 0..200),
     ) {
         let Ok(api) = ApiKey::try_from(api) else { return Ok(()) };
-        if readable(api).is_some_and(|range| version >= range.min && version <= range.max) {
+        if supported(api).is_some_and(|range| version >= range.min && version <= range.max) {
             let mut frame = BytesMut::new();
             frame.put_i32(1);
             frame.extend_from_slice(&bytes);

@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::VersionRange;
 
+/// The first version of OffsetCommit that names topics by their ids.
+pub(crate) const COMMIT_BY_ID: i16 = 10;
+/// The first version of ShareFetch and ShareAcknowledge with a strict limit (KIP-1206) and renewals (KIP-1222).
+pub(crate) const SHARE_RENEWS: i16 = 2;
+
 /// Returns the versions of `api` that this client supports, or `None` if the client does not use the API. The minimum
 /// is low enough for Apache Kafka 2.1, except for APIs added later. The maximum is the newest version whose fields this
 /// client uses.
@@ -54,13 +59,6 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         _ => return None,
     };
     Some(VersionRange { min, max })
-}
-
-/// The supported versions whose requests the codec can read.
-#[cfg(test)]
-pub(crate) fn readable(api: ApiKey) -> Option<VersionRange> {
-    let is_newer = matches!(api, ApiKey::OffsetCommit | ApiKey::ShareFetch | ApiKey::ShareAcknowledge);
-    supported(api).map(|range| VersionRange { max: range.max - i16::from(is_newer), ..range })
 }
 
 /// The versions that a broker supports.

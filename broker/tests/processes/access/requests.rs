@@ -209,10 +209,15 @@ fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
 
 fn offsets(v: i16, s: &Subjects) -> Vec<Probe> {
     let partitions = one!(offset_commit_request::OffsetCommitRequestPartition { committed_offset: 1 });
+    let (topic, topic_id) = s.name_or_id(v >= 10);
     let commit = make!(OffsetCommitRequest {
         group_id: name(s.classic),
         generation_id_or_member_epoch: -1,
-        topics: one!(offset_commit_request::OffsetCommitRequestTopic { name: name(s.topic), partitions: partitions }),
+        topics: one!(offset_commit_request::OffsetCommitRequestTopic {
+            name: topic.clone(),
+            topic_id: topic_id,
+            partitions: partitions
+        }),
     });
     let fetch = |all: bool| {
         use offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
@@ -220,7 +225,9 @@ fn offsets(v: i16, s: &Subjects) -> Vec<Probe> {
             let topics = one!(OffsetFetchRequestTopic { name: name(s.topic), partition_indexes: vec![0] });
             return make!(OffsetFetchRequest { group_id: name(s.classic), topics: Some(topics) });
         }
-        let topics = (!all).then(|| one!(OffsetFetchRequestTopics { name: name(s.topic), partition_indexes: vec![0] }));
+        let topics = (!all).then(|| {
+            one!(OffsetFetchRequestTopics { name: topic.clone(), topic_id: topic_id, partition_indexes: vec![0] })
+        });
         make!(OffsetFetchRequest {
             groups: one!(OffsetFetchRequestGroup { group_id: name(s.classic), topics: topics })
         })

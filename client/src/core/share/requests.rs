@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kafka_protocol::messages::{
     GroupId, RequestKind, ShareAcknowledgeRequest, ShareFetchRequest, share_acknowledge_request as acknowledge,
     share_fetch_request as fetch,
@@ -11,11 +10,11 @@ use kafka_protocol::messages::{
 use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
-use super::session::{AckRange, CLOSE_EPOCH, InFlightRequest, OPEN_EPOCH, Session};
+use super::session::{AckRange, CLOSE_EPOCH, InFlightRequest, OPEN_EPOCH, RENEW, Session};
 use super::{Key, ShareCore};
 use crate::core::cluster::Target;
 use crate::model::TopicPartition;
-use crate::wire::{STRICT_LIMIT, text};
+use crate::wire::text;
 
 /// Partitions, which a session shares with [`Leaders`] while it has exactly those of its broker.
 pub(super) type Partitions = Arc<BTreeMap<Key, TopicPartition>>;
@@ -122,7 +121,7 @@ impl ShareCore {
         let max_records = i32::try_from(self.room()).unwrap_or(i32::MAX);
         // The next renewal has to wait for the response.
         let wait = self.config.fetch_max_wait.min(session.renew_at.since(now));
-        let mut request = ShareFetchRequest::default()
+        let request = ShareFetchRequest::default()
             .with_group_id(Some(GroupId(text(&self.member.group))))
             .with_member_id(Some(text(&self.member.id)))
             .with_share_session_epoch(session.take_epoch())
@@ -131,11 +130,9 @@ impl ShareCore {
             .with_max_bytes(self.config.fetch_max_bytes)
             .with_max_records(max_records)
             .with_batch_size(max_records)
+            .with_share_acquire_mode(i8::from(self.config.strict_limit))
             .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten);
-        if self.config.strict_limit {
-            request.unknown_tagged_fields.insert(STRICT_LIMIT, Bytes::new());
-        }
         session.partitions = wanted;
         session.fetched_for = self.empty_polls;
         RequestKind::ShareFetch(request)
@@ -146,6 +143,7 @@ impl ShareCore {
             let batch = acknowledge::AcknowledgementBatch::default().with_first_offset(first).with_last_offset(last);
             batch.with_acknowledge_types(vec![kind])
         };
+        let renews = session.queued.iter().any(|ack| ack.wire() == RENEW);
         let rows = runs(&mut session.queued).into_iter().map(|((topic, partition), runs)| {
             let row = acknowledge::AcknowledgePartition::default().with_partition_index(partition);
             (topic, row.with_acknowledgement_batches(runs.into_iter().map(batch).collect()))
@@ -155,6 +153,7 @@ impl ShareCore {
             .with_group_id(Some(GroupId(text(&self.member.group))))
             .with_member_id(Some(text(&self.member.id)))
             .with_share_session_epoch(if closes { CLOSE_EPOCH } else { session.acknowledge_epoch() })
+            .with_is_renew_ack(renews)
             .with_topics(by_topic(rows).map(topic).collect());
         RequestKind::ShareAcknowledge(request)
     }

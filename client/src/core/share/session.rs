@@ -21,6 +21,9 @@ pub(super) const OPEN_EPOCH: i32 = 0;
 /// The session epoch that closes a session.
 pub(super) const CLOSE_EPOCH: i32 = -1;
 
+/// The acknowledgement type that renews a lock.
+pub(super) const RENEW: i8 = 4;
+
 /// A share session. It has one request in flight at most, and ends with the first request that fails as a whole.
 #[derive(Debug, Default)]
 pub(super) struct Session {
@@ -109,7 +112,7 @@ impl AckRange {
     /// The acknowledgement type of the protocol.
     pub(super) const fn wire(&self) -> i8 {
         match self.decision {
-            None if self.renews => crate::wire::RENEW,
+            None if self.renews => RENEW,
             None => 0,
             Some(Acknowledgement::Accept) => 1,
             Some(Acknowledgement::Release) => 2,

@@ -80,16 +80,7 @@ mod tests {
         assert!(APIS.is_sorted_by(|a, b| (a.key as i16) < (b.key as i16)), "lookup is by binary search");
         for api in APIS {
             let known = api.key.valid_versions();
-            // `wire/share.rs` and `list_offsets.rs` add one version to these.
-            let added = matches!(
-                api.key,
-                ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets | ApiKey::ListOffsets
-            );
-            assert!(
-                api.max <= known.max + i16::from(added),
-                "{:?} advertises a version the codec does not know",
-                api.key
-            );
+            assert!(api.max <= known.max, "{:?} advertises a version the codec does not know", api.key);
             let by_hand = matches!(api.key, ApiKey::Produce | ApiKey::OffsetCommit);
             assert!(api.min >= known.min || by_hand, "{:?}", api.key);
             assert!(api.advertised_min <= api.max && api.min <= api.advertised_min, "{:?}", api.key);

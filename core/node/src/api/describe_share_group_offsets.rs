@@ -10,7 +10,9 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest, GroupId, TopicName};
+use kafka_protocol::messages::{
+    ApiKey, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId, TopicName,
+};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{GroupRequest, ShareOffset, ShareRequest, ShareTopic, TopicPartitions};
 use millrace_types::acl::Operation;
@@ -32,8 +34,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(2);
 const MAX_LAGS: usize = 10_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    // The codec lacks version 1, whose request is the same.
-    let request: DescribeShareGroupOffsetsRequest = wire::decode(body, 0)?;
+    let request: DescribeShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
     if cx.version == 0 && request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG) {
         return super::apps::carried::describe(cx, request);
     }
@@ -82,9 +83,13 @@ fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step
         };
         let lags: Vec<i64> = groups.iter().flat_map(|(_, result)| partitions(result)).map(lag).collect();
         let image = cx.image();
-        let groups: Vec<Group> =
+        let mut groups: Vec<Group> =
             groups.into_iter().map(|(id, result)| describe(id, offsets::with_public_ids(&image, result))).collect();
-        wire::encode_share_offsets(&groups, &lags, cx.version).map(Step::Reply)
+        let topics = groups.iter_mut().flat_map(|group| &mut group.topics);
+        for (partition, lag) in topics.flat_map(|topic| &mut topic.partitions).zip(lags) {
+            partition.lag = lag;
+        }
+        cx.reply(&DescribeShareGroupOffsetsResponse::default().with_groups(groups))
     })
 }
 

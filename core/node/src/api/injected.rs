@@ -9,7 +9,7 @@ use millrace_types::{ErrorCode, TopicId};
 use uuid::Uuid;
 
 use super::access::Resource;
-use super::{Api, Context, Step, config_resource, list_offsets, offset_commit, offset_fetch};
+use super::{Api, Context, Step, config_resource, offset_commit};
 use crate::connection_state::ConnectionState;
 use crate::fetch_session::TopicKey;
 use crate::front_state::FrontState;
@@ -87,7 +87,7 @@ pub(crate) fn topics_of(
             offset_commit::decode(body, version)?.0.topics.iter().map(|one| name(&one.name, one.topic_id)).collect()
         }
         ApiKey::OffsetFetch => {
-            let request = offset_fetch::decode(body, version)?;
+            let request: m::OffsetFetchRequest = wire::decode(body, version)?;
             if request.topics.is_none() || request.groups.iter().any(|group| group.topics.is_none()) {
                 return Ok(all());
             }
@@ -101,15 +101,15 @@ pub(crate) fn topics_of(
             request.topics.iter().map(|one| either(one.name.as_ref(), one.topic_id)).chain(older).collect()
         }
         ApiKey::ShareFetch => {
-            let (request, ..) = wire::decode_share_fetch(body, version)?;
+            let request: m::ShareFetchRequest = wire::decode(body, version)?;
             let kept = connection.share_sessions.values().flat_map(|session| session.partitions.keys());
             let ids = request.topics.iter().map(|one| one.topic_id).chain(kept.map(|partition| partition.topic.0));
             ids.map(|id| name("", id)).collect()
         }
         ApiKey::ShareAcknowledge => {
-            wire::decode_share_acknowledge(body, version)?.0.topics.iter().map(|one| name("", one.topic_id)).collect()
+            let request: m::ShareAcknowledgeRequest = wire::decode(body, version)?;
+            request.topics.iter().map(|one| name("", one.topic_id)).collect()
         }
-        ApiKey::ListOffsets => named_topics(key, version.min(list_offsets::CODEC_MAX), body)?,
         ApiKey::DescribeTopicPartitions => {
             let named = named_topics(key, version, body)?;
             if named.is_empty() { all() } else { named }

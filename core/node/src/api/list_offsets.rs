@@ -44,8 +44,6 @@ const EARLIEST_LOCAL_FROM: i16 = 8;
 const LATEST_TIERED_FROM: i16 = 9;
 /// First version that knows [`EARLIEST_PENDING_UPLOAD`] (KIP-1023).
 const PENDING_UPLOAD_FROM: i16 = 11;
-/// The codec's last version. The next one has the same fields.
-pub(super) const CODEC_MAX: i16 = 10;
 /// First version with leader epochs (KIP-320).
 const EPOCH_FROM: i16 = 4;
 /// First version that knows `OFFSET_NOT_AVAILABLE` (KIP-207).
@@ -66,7 +64,7 @@ pub(super) const DEFAULT_TIMEOUT_MS: i32 = 30_000;
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version.min(CODEC_MAX))?;
+    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
     if let Some(step) = apps::handle_list_offsets(cx, &request) {
         return step;
     }
@@ -79,7 +77,6 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if size >= LARGE_RESPONSE_ITEMS
         && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL))
     {
-        cx.version = cx.version.min(CODEC_MAX);
         return cx.answer(
             API.key,
             size,
@@ -256,7 +253,7 @@ impl PendingListOffsets {
     }
 
     fn reply(&self, cx: &Context<'_>) -> Result<Step, WireError> {
-        wire::encode_body(&self.response, cx.version.min(CODEC_MAX)).map(Step::Reply)
+        wire::encode_body(&self.response, cx.version).map(Step::Reply)
     }
 
     /// Looks up the partition whose batches are loaded, and then those that have waited for their turn.

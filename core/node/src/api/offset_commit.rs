@@ -22,11 +22,13 @@ use crate::wire::{self, Frame, WireError};
 pub(super) const API: Api =
     Api { key: ApiKey::OffsetCommit, min: oldest::VERSION, advertised_min: oldest::VERSION, max: 10, handle };
 
+/// From this version on, each topic has an id in place of its name.
+const TOPIC_IDS_FROM: i16 = 10;
+
 /// Decodes any version. Version 1 also has a timestamp for each partition.
 pub(super) fn decode(body: Bytes, version: i16) -> Result<(OffsetCommitRequest, Vec<i64>), WireError> {
     Ok(match version {
         oldest::VERSION => oldest::decode(&body)?,
-        wire::OFFSET_TOPIC_IDS_FROM => (wire::decode_offset_commit(&body)?, Vec::new()),
         version => (wire::decode::<OffsetCommitRequest>(body, version)?, Vec::new()),
     })
 }
@@ -64,7 +66,7 @@ fn known_topic<'a>(
     image: &'a Image,
     topic: &OffsetCommitRequestTopic,
 ) -> Result<&'a Topic, ErrorCode> {
-    if cx.version >= wire::OFFSET_TOPIC_IDS_FROM {
+    if cx.version >= TOPIC_IDS_FROM {
         cx.topic_by_id_for(Operation::Read, image, topic.topic_id)
     } else {
         cx.topic_for(Operation::Read, image, &topic.name)

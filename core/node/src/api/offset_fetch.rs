@@ -25,12 +25,11 @@ use crate::wire::{self, Frame, WireError};
 /// The API `OffsetFetch`.
 pub(super) const API: Api = Api { key: ApiKey::OffsetFetch, min: 1, advertised_min: 1, max: 10, handle };
 
-pub(super) fn decode(body: Bytes, version: i16) -> Result<OffsetFetchRequest, WireError> {
-    if version == wire::OFFSET_TOPIC_IDS_FROM { wire::decode_offset_fetch(&body) } else { wire::decode(body, version) }
-}
+/// From this version on, each topic has an id in place of its name.
+const TOPIC_IDS_FROM: i16 = 10;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request = decode(body, cx.version)?;
+    let request: OffsetFetchRequest = wire::decode(body, cx.version)?;
     if cx.version >= 8 { fetch_groups(cx, request) } else { fetch_one(cx, request) }
 }
 
@@ -82,7 +81,7 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
         let mut response = OffsetFetchResponseGroup::default().with_group_id(group_id.clone());
         match groups::partition_for(cx, Operation::Describe, &group_id) {
             Ok(partition) => {
-                if cx.version >= wire::OFFSET_TOPIC_IDS_FROM
+                if cx.version >= TOPIC_IDS_FROM
                     && let Some(topics) = &mut topics
                 {
                     response.topics = name_topics(&image, topics);
@@ -103,7 +102,7 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
         for ((at, filter), answer) in positions.into_iter().zip(answers) {
             let Some(response) = responses.get_mut(at) else { continue };
             match filter.fetched(answer) {
-                Ok(topics) if version >= wire::OFFSET_TOPIC_IDS_FROM => {
+                Ok(topics) if version >= TOPIC_IDS_FROM => {
                     let with_id = |topic: &FetchedTopic| {
                         Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.public_id().0))
                     };

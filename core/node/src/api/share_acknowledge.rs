@@ -6,7 +6,7 @@ use kafka_protocol::messages::share_acknowledge_request::{AcknowledgeTopic, Ackn
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use kafka_protocol::messages::{ApiKey, ShareAcknowledgeResponse};
+use kafka_protocol::messages::{ApiKey, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use millrace_types::{TopicId, TopicPartition};
 
 use super::leaders::{LeaderEndpoint, Leaders};
@@ -19,12 +19,12 @@ use crate::wire::{self, Frame, WireError};
 pub(super) const API: Api = Api { key: ApiKey::ShareAcknowledge, min: 1, advertised_min: 1, max: 2, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let (request, renews) = wire::decode_share_acknowledge(body, cx.version)?;
+    let request: ShareAcknowledgeRequest = wire::decode(body, cx.version)?;
     let request = Request {
         group: request.group_id.map(|id| id.0),
         member: request.member_id,
         epoch: request.share_session_epoch,
-        renews,
+        renews: request.is_renew_ack,
         named: request.topics.into_iter().flat_map(named).collect(),
         forgotten: Vec::new(),
     };
@@ -41,11 +41,10 @@ fn named(topic: AcknowledgeTopic) -> impl Iterator<Item = Named> {
 
 fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
     let mut response = ShareAcknowledgeResponse::default();
-    let mut lock_ms = 0;
     match outcome {
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
         Ok((group, parts)) => {
-            lock_ms = share::lock_duration_ms(cx, group);
+            response.acquisition_lock_timeout_ms = share::lock_duration_ms(cx, group);
             let mut leaders = Leaders::default();
             for parts in parts.chunk_by(|one, other| one.partition.topic == other.partition.topic) {
                 let partitions = parts.iter().map(|part| partition(part, part.leader(cx, &mut leaders))).collect();
@@ -62,7 +61,7 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
             response.node_endpoints = leaders.endpoints(cx).into_iter().map(endpoint).collect();
         }
     }
-    wire::encode_share_acknowledge(&response, lock_ms, cx.version)
+    wire::encode_body(&response, cx.version)
 }
 
 fn partition(part: &Part, current_leader: (i32, i32)) -> PartitionData {

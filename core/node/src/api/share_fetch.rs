@@ -5,7 +5,7 @@ use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchT
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use kafka_protocol::messages::{ApiKey, ShareFetchResponse};
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest, ShareFetchResponse};
 use millrace_coordinator::Refusal;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
@@ -20,12 +20,14 @@ use crate::wire::{self, Frame, WireError};
 pub(super) const API: Api = Api { key: ApiKey::ShareFetch, min: 1, advertised_min: 1, max: 2, handle };
 
 /// The acquire mode in which a member gets at most `max_records` (KIP-1206). In mode 0 it gets whole batches.
-const RECORD_LIMIT: u8 = 1;
+const RECORD_LIMIT: i8 = 1;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let (request, mode, renews) = wire::decode_share_fetch(body, cx.version)?;
+    let request: ShareFetchRequest = wire::decode(body, cx.version)?;
+    let mode = request.share_acquire_mode;
+    let renews = request.is_renew_ack;
     let invalid = |why: &str| respond(cx, Err(Refusal::new(ErrorCode::InvalidRequest, why))).map(Step::Reply);
-    if mode > RECORD_LIMIT {
+    if !(0..=RECORD_LIMIT).contains(&mode) {
         return invalid("The acquire mode is unknown.");
     }
     if renews && [request.max_records, request.max_wait_ms, request.min_bytes, request.max_bytes] != [0; 4] {

@@ -8,9 +8,8 @@ mod fetch_response;
 mod header;
 mod reader;
 mod response;
-mod share;
+mod share_fetch_response;
 mod text;
-mod topic_ids;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
@@ -22,9 +21,7 @@ pub use header::{RequestHeader, respond};
 pub use millrace_cluster::Frame;
 pub(crate) use reader::Reader;
 pub use response::Response;
-pub use share::encode_share_fetch;
-pub(crate) use share::{decode_share_acknowledge, decode_share_fetch, encode_share_acknowledge, encode_share_offsets};
-pub(crate) use topic_ids::{OFFSET_TOPIC_IDS_FROM, decode_offset_commit, decode_offset_fetch};
+pub use share_fetch_response::encode_share_fetch;
 
 /// The reason why a request could not be decoded, or a response not encoded.
 #[derive(Debug, Error, PartialEq, Eq)]

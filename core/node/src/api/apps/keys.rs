@@ -15,7 +15,7 @@ use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use crate::api::access::Resource;
-use crate::api::list_offsets::{CODEC_MAX, DEFAULT_TIMEOUT_MS};
+use crate::api::list_offsets::DEFAULT_TIMEOUT_MS;
 use crate::api::{Context, Event, Overlap, Progress, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
@@ -77,7 +77,7 @@ impl PendingRead {
             one.error_code = error.code();
         }
         self.0.unknown_tagged_fields.insert(TAG, field);
-        wire::encode_body(&self.0, cx.version.min(CODEC_MAX)).map(Step::Reply)
+        wire::encode_body(&self.0, cx.version).map(Step::Reply)
     }
 }
 

@@ -76,16 +76,8 @@ fn exchange(world: &mut World, key: ApiKey, version: i16, body: &[u8]) -> Result
     let (_, mut body) =
         world.receive_bytes(client).ok_or_else(|| format!("no response: {:?}", world.closed(client)))?;
     body.advance(usize::from(key != ApiKey::ApiVersions && key.response_header_version(version) >= 1));
-    // The codec lacks these versions. Their refusals equal those of a neighbour, except for one lock duration.
-    let known = match (key, version) {
-        (ApiKey::OffsetCommit, 1) => 2,
-        (ApiKey::ListOffsets, 11) | (ApiKey::ShareFetch, 2) | (ApiKey::DescribeShareGroupOffsets, 1) => version - 1,
-        (ApiKey::ShareAcknowledge, 2) => {
-            body = [&body[..body.len() - 7], &body[body.len() - 3..]].concat().into();
-            1
-        }
-        _ => version,
-    };
+    // The codec lacks version 1 of OffsetCommit, whose response equals that of version 2.
+    let known = if (key, version) == (ApiKey::OffsetCommit, 1) { 2 } else { version };
     let response = ResponseKind::decode(key, &mut body, known).map_err(|error| error.to_string())?;
     if body.is_empty() { Ok(format!("{response:?}")) } else { Err("bytes follow the response".to_owned()) }
 }

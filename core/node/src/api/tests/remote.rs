@@ -1,8 +1,6 @@
 //! Tests of Fetch and ListOffsets for records that a real replica has moved to the store.
 
-use bytes::BytesMut;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
-use kafka_protocol::protocol::Encodable;
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_replica::ConnectionId;
 use millrace_storage::Walk;
@@ -124,10 +122,7 @@ fn list_offsets_knows_both_tiers() {
     let special = [(-2, [0, 0, 0]), (-3, [3, 1, -1]), (-4, [3, 3, 0]), (-5, [2, 2, -1]), (-6, [3, 3, -1])];
     let times = [(0, [0, 0, -1]), (START_WALL + 20, [1, 1, -1]), (START_WALL + 31, [3, -1, -1])];
     for (timestamp, offsets) in special.into_iter().chain(times) {
-        // The header of version 11, which the codec cannot write.
-        let mut frame = BytesMut::from(&[0, 2, 0, 11, 0, 0, 0, 0, 0, 0, 0][..]);
-        request(&[0, 1, 2].map(|partition| (partition, timestamp, -1))).encode(&mut frame, 10).unwrap();
-        world.frame(connection, frame.freeze());
+        world.send(connection, 11, 0, &request(&[0, 1, 2].map(|partition| (partition, timestamp, -1))));
         assert_eq!(listed(&mut world, connection).unwrap(), offsets.map(|offset| (FINE, offset)), "{timestamp}");
     }
     world.send(connection, 10, 0, &request(&[(0, -6, -1)]));

@@ -1,6 +1,5 @@
 //! The APIs of groups with the consumer protocol (KIP-848), and the versions of the offset APIs that have topic ids.
 
-use kafka_protocol::protocol::Encodable;
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use uuid::Uuid;
 
@@ -20,18 +19,6 @@ fn join() -> ConsumerGroupHeartbeatRequest {
         .with_rebalance_timeout_ms(1_000)
         .with_subscribed_topic_names(Some(vec![TopicName(string("t"))]))
         .with_topic_partitions(Some(Vec::new()))
-}
-
-/// Sends version 10 of a request. The codec cannot encode it, so each topic is named `#` and `ids` replace the names.
-fn ask_by_id<R: Request + Encodable>(apis: &mut GroupApis, request: &R, ids: &[Uuid]) -> R::Response {
-    let mut body = BytesMut::new();
-    request.encode(&mut body, 9).expect("the request is encoded");
-    let mut body = body.to_vec();
-    let places: Vec<usize> = (0..body.len()).filter(|at| body[*at..].starts_with(b"\x02#")).collect();
-    for (at, id) in places.into_iter().zip(ids).rev() {
-        body.splice(at..at + 2, id.into_bytes());
-    }
-    R::Response::decode(&mut apis.send(R::KEY, 10, body.into()), 10).expect("the response is decoded")
 }
 
 #[test]
@@ -79,27 +66,26 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
     let unknown = ErrorCode::UnknownTopicId.code();
     let offset =
         OffsetCommitRequestPartition::default().with_committed_offset(7).with_committed_metadata(Some(string("x")));
-    let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#"))).with_partitions(vec![offset]);
+    let offsets = |id| OffsetCommitRequestTopic::default().with_topic_id(id).with_partitions(vec![offset.clone()]);
     let commit = OffsetCommitRequest::default()
         .with_group_id(GroupId(string("g")))
         .with_member_id(string("m"))
         .with_generation_id_or_member_epoch(2)
-        .with_topics(vec![offsets; 2]);
-    let committed = ask_by_id(&mut apis, &commit, &ids).topics;
+        .with_topics(ids.map(offsets).to_vec());
+    let committed = apis.ask(10, &commit).topics;
     let committed: Vec<_> = committed.iter().map(|topic| (topic.topic_id, topic.partitions[0].error_code)).collect();
     assert_eq!(committed, [(ids[0], unknown), (topic, 0)]);
 
-    let wanted = OffsetFetchRequestTopics::default().with_name(TopicName(string("#"))).with_partition_indexes(vec![0]);
+    let wanted = |id| OffsetFetchRequestTopics::default().with_topic_id(id).with_partition_indexes(vec![0]);
     let mut fetch = |epoch, topics| {
         let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(string("g"))).with_topics(topics);
         let group = group.with_member_id(Some(string("m"))).with_member_epoch(epoch);
-        let group =
-            ask_by_id(&mut apis, &OffsetFetchRequest::default().with_groups(vec![group]), &ids).groups.remove(0);
+        let group = apis.ask(10, &OffsetFetchRequest::default().with_groups(vec![group])).groups.remove(0);
         let topics =
             group.topics.iter().map(|at| (at.topic_id, at.partitions[0].committed_offset, at.partitions[0].error_code));
         (group.error_code, topics.collect::<Vec<_>>())
     };
-    assert_eq!(fetch(2, Some(vec![wanted; 2])), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
+    assert_eq!(fetch(2, Some(ids.map(wanted).to_vec())), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
     assert_eq!(fetch(2, None), (0, vec![(topic, 7, 0)]));
     assert_eq!(fetch(1, None), (ErrorCode::StaleMemberEpoch.code(), vec![]));
 }
@@ -112,23 +98,22 @@ fn a_member_learns_nothing_of_a_topic_that_it_may_not_describe() {
     apis.world.finalize();
     let hidden = apis.world.topic("tx", 1, &[]).0;
     let visible = apis.world.topic("ty", 1, &[]).0;
-    let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#")));
+    let offsets = OffsetCommitRequestTopic::default().with_topic_id(hidden);
     let commit = OffsetCommitRequest::default()
         .with_group_id(GroupId(string("g")))
         .with_topics(vec![offsets.with_partitions(vec![OffsetCommitRequestPartition::default()])]);
-    assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, 0);
+    assert_eq!(apis.ask(10, &commit).topics[0].partitions[0].error_code, 0);
     apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::All, ResourceType::Topic, "tx");
 
     let refused = ErrorCode::TopicAuthorizationFailed.code();
-    assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, refused);
+    assert_eq!(apis.ask(10, &commit).topics[0].partitions[0].error_code, refused);
     let mut fetch = |topics| {
         let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(string("g"))).with_topics(topics);
-        let mut groups =
-            ask_by_id(&mut apis, &OffsetFetchRequest::default().with_groups(vec![group]), &[hidden]).groups;
+        let mut groups = apis.ask(10, &OffsetFetchRequest::default().with_groups(vec![group])).groups;
         let partitions = groups.remove(0).topics.into_iter().flat_map(|topic| topic.partitions);
         partitions.map(|at| (at.committed_offset, at.error_code)).collect::<Vec<_>>()
     };
-    let wanted = OffsetFetchRequestTopics::default().with_name(TopicName(string("#"))).with_partition_indexes(vec![0]);
+    let wanted = OffsetFetchRequestTopics::default().with_topic_id(hidden).with_partition_indexes(vec![0]);
     assert_eq!((fetch(Some(vec![wanted])), fetch(None)), (vec![(-1, refused)], vec![]));
 
     let by_pattern = join().with_subscribed_topic_names(None).with_subscribed_topic_regex(Some(string("t.")));
