@@ -250,13 +250,11 @@ fn requests_can_be_encoded_for_every_version() {
                 .with_topics(vec![m::delete_topics_request::DeleteTopicState::default().with_name(Some(name("t")))]),
         ),
         RequestKind::ListGroups(m::ListGroupsRequest::default().with_states_filter(vec![text("Stable")])),
-        RequestKind::OffsetCommit(
-            m::OffsetCommitRequest::default().with_topics(vec![
+        RequestKind::OffsetCommit(m::OffsetCommitRequest::default().with_topics(vec![
                 m::offset_commit_request::OffsetCommitRequestTopic::default()
                     .with_name(name("t"))
                     .with_topic_id(Uuid::from_u128(1)),
-            ]),
-        ),
+            ])),
         RequestKind::ShareFetch(m::ShareFetchRequest::default().with_share_acquire_mode(1)),
         RequestKind::ShareAcknowledge(m::ShareAcknowledgeRequest::default().with_is_renew_ack(true)),
     ];

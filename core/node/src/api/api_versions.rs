@@ -1,18 +1,23 @@
 //! `ApiVersions` (key 18): returns the supported APIs, and receives the client's software name (KIP-35, KIP-511).
+//! From version 5 on, a client can name the cluster and the broker that it expects at this address (KIP-1242).
 
 use bytes::Bytes;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
-use millrace_types::ErrorCode;
+use millrace_metadata::Image;
+use millrace_types::{BrokerId, ErrorCode};
 
-use super::{APIS, Api, Context, Step, features};
+use super::{APIS, Api, Context, Step, apps, features};
 use crate::wire::{self, WireError};
 
 /// The API `ApiVersions`.
-pub(super) const API: Api = Api { key: ApiKey::ApiVersions, min: 0, advertised_min: 0, max: 4, handle };
+pub(super) const API: Api = Api { key: ApiKey::ApiVersions, min: 0, advertised_min: 0, max: 5, handle };
 
 /// The first version with the client's software name.
 const NAMED_FROM: i16 = 3;
+
+/// The node id of a request that expects no particular broker.
+const NO_NODE: i32 = -1;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if cx.version < API.min || cx.version > API.max {
@@ -30,11 +35,28 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let client_id = cx.client_id;
         tracing::debug!(connection, client_id, software = name, version, "client reported its software");
     }
-    cx.reply(&features::tell(
-        response(ErrorCode::None, APIS.iter().map(range).collect()),
-        cx.version,
-        &cx.directory.image(),
-    ))
+    let image = cx.directory.image();
+    if let Err(error) = check_route(&request, &image, cx.settings.broker_id) {
+        return cx.reply(&response(error, Vec::new()));
+    }
+    cx.reply(&features::tell(response(ErrorCode::None, APIS.iter().map(range).collect()), cx.version, &image))
+}
+
+/// Checks that the client has reached the broker that it expects. `REBOOTSTRAP_REQUIRED` makes the client forget its
+/// metadata and return to its bootstrap addresses.
+fn check_route(request: &ApiVersionsRequest, image: &Image, broker: BrokerId) -> Result<(), ErrorCode> {
+    let (cluster, node) = match (request.cluster_id.as_deref(), request.node_id) {
+        (None, NO_NODE) => return Ok(()),
+        (None, _) | (Some(_), NO_NODE) => return Err(ErrorCode::InvalidRequest),
+        (Some(cluster), node) => (cluster, BrokerId(node)),
+    };
+    let is_right = match image.cluster_id() {
+        // A broker without metadata does not know its cluster yet.
+        "" => node == broker,
+        own if own == cluster => node == broker,
+        _ => apps::takes_clients_of(image, cluster),
+    };
+    if is_right { Ok(()) } else { Err(ErrorCode::RebootstrapRequired) }
 }
 
 /// Answers a client whose `ApiVersions` version is too new. The response lists the supported versions of this API. It
@@ -64,6 +86,46 @@ fn is_software(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::admin::{Admin, text};
+
+    fn greet(admin: &mut Admin, cluster: Option<&str>, node: i32) -> ErrorCode {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("c"))
+            .with_client_software_version(text("1"))
+            .with_cluster_id(cluster.map(text))
+            .with_node_id(node);
+        let response = admin.request(5, &request);
+        assert_eq!(response.api_keys.is_empty(), response.error_code != 0);
+        ErrorCode::from_code(response.error_code)
+    }
+
+    #[test]
+    fn a_client_that_expects_another_broker_is_sent_to_its_bootstrap_addresses() {
+        let mut admin = Admin::new(&[]);
+        let image = admin.image();
+        let own = Some(image.cluster_id());
+        for (cluster, node, expected) in [
+            (None, NO_NODE, ErrorCode::None),
+            (own, 1, ErrorCode::None),
+            (own, 2, ErrorCode::RebootstrapRequired),
+            (Some("other"), 1, ErrorCode::RebootstrapRequired),
+            (own, NO_NODE, ErrorCode::InvalidRequest),
+            (None, 1, ErrorCode::InvalidRequest),
+        ] {
+            assert_eq!(greet(&mut admin, cluster, node), expected, "{cluster:?} {node}");
+        }
+    }
+
+    #[test]
+    fn a_client_of_the_source_is_served_whichever_broker_it_expects() {
+        let mut admin = Admin::new(&[]);
+        admin.world.finalize();
+        let topic = admin.world.topic("t", 1, &[]);
+        assert_eq!(greet(&mut admin, Some("source"), 7), ErrorCode::RebootstrapRequired);
+        admin.world.adopt(topic);
+        assert_eq!(greet(&mut admin, Some("source"), 7), ErrorCode::None);
+        assert_eq!(greet(&mut admin, Some("other"), 1), ErrorCode::RebootstrapRequired);
+    }
 
     #[test]
     fn software_names_are_checked() {

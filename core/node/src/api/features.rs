@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn features_are_listed_from_version_3_on() {
         let mut admin = Admin::new(&[]);
-        for version in 0..=4 {
+        for version in 0..=5 {
             let mut request = ApiVersionsRequest::default();
             if version >= 3 {
                 request = request.with_client_software_name(text("c")).with_client_software_version(text("1"));

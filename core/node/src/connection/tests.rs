@@ -123,7 +123,7 @@ fn a_newer_client_gets_the_versions_in_the_oldest_encoding() {
 fn api_versions_lists_the_table_in_every_version() {
     let mut world = one_partition();
     let connection = world.connect();
-    for version in 0..=4 {
+    for version in 0..=5 {
         let request = ApiVersionsRequest::default();
         let named = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("kcat"))

@@ -9,7 +9,7 @@ mod queues;
 use kafka_protocol::messages::ListOffsetsRequest;
 use millrace_protocol::conditional;
 
-pub(super) use self::adoption::error_of_commit;
+pub(super) use self::adoption::{error_of_commit, takes_clients_of};
 pub(super) use self::queues::signature::sign_settings;
 pub(super) use self::queues::{carried, guard};
 use super::{Context, Step};
