@@ -279,4 +279,6 @@ pub struct CommitInTransaction {
     /// The serial number of the client's connection, which is higher for a newer one. It is `None` with KIP-890, where
     /// the producer epoch reveals a delayed request.
     pub connection: Option<u64>,
+    /// Whether the producer can abort after `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` (KIP-1319).
+    pub knows_group_errors: bool,
 }

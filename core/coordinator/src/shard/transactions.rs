@@ -81,7 +81,7 @@ impl GroupShard {
         request: CommitInTransaction,
         out: &mut Outcome,
     ) {
-        let CommitInTransaction { commit, producer, verified, connection } = request;
+        let CommitInTransaction { commit, producer, verified, connection, knows_group_errors } = request;
         if let Some(connection) = connection {
             let known = &mut self.transactions.connections;
             if known.len() >= max_connections(self.config.pools.members.size()) && !known.contains_key(&producer.id) {
@@ -93,7 +93,7 @@ impl GroupShard {
             }
         }
         let checked = self.check_commit(&commit).and_then(|()| self.check_staging(&commit));
-        if let Err(error) = checked.and_then(|()| self.validate_transactional(&commit)) {
+        if let Err(error) = checked.and_then(|()| self.validate_transactional(&commit, knows_group_errors)) {
             let refused = commit.topics.into_iter().map(|topic| refuse_topic(topic, error));
             return out.reply(token, GroupResponse::Commit(refused.collect()));
         }
@@ -131,7 +131,7 @@ impl GroupShard {
     }
 
     /// Checks that the request may commit offsets. The rules are those of `OffsetCommit`, with Kafka's exceptions.
-    fn validate_transactional(&self, commit: &CommitOffsets) -> Result<(), ErrorCode> {
+    fn validate_transactional(&self, commit: &CommitOffsets, knows_group_errors: bool) -> Result<(), ErrorCode> {
         // Before version 3, the request cannot name a member, and is accepted whatever the group's state is (KIP-447).
         let names_no_member = commit.generation < 0 && commit.member_id.is_empty() && commit.instance_id.is_none();
         if names_no_member && self.groups.contains_key(&commit.group) {
@@ -140,8 +140,10 @@ impl GroupShard {
         match self.validate_commit(commit) {
             // The member has the current generation, which is all that a transaction needs.
             Err(ErrorCode::RebalanceInProgress) => Ok(()),
-            // Producers treat these two codes as fatal. After `ILLEGAL_GENERATION` they only abort the transaction.
-            Err(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
+            // Older producers treat these two codes as fatal. After `ILLEGAL_GENERATION` they only abort.
+            Err(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) if !knows_group_errors => {
+                Err(ErrorCode::IllegalGeneration)
+            }
             result => result,
         }
     }

@@ -95,6 +95,10 @@ pub(crate) fn topics_of(
             let older = request.topics.iter().flatten().map(|one| one.name.to_string());
             of_groups.map(|one| name(&one.name, one.topic_id)).chain(older).collect()
         }
+        ApiKey::TxnOffsetCommit => {
+            let request: m::TxnOffsetCommitRequest = wire::decode(body, version)?;
+            request.topics.iter().map(|one| name(&one.name, one.topic_id)).collect()
+        }
         ApiKey::DeleteTopics => {
             let request: m::DeleteTopicsRequest = wire::decode(body, version)?;
             let older = request.topic_names.iter().map(|one| one.as_str().to_owned());
@@ -143,7 +147,6 @@ fn named_topics(key: ApiKey, version: i16, body: Bytes) -> Result<Vec<String>, W
         ApiKey::ListOffsets => names!(ListOffsetsRequest, topics, name),
         ApiKey::OffsetDelete => names!(OffsetDeleteRequest, topics, name),
         ApiKey::OffsetForLeaderEpoch => names!(OffsetForLeaderEpochRequest, topics, topic),
-        ApiKey::TxnOffsetCommit => names!(TxnOffsetCommitRequest, topics, name),
         _ => Vec::new(),
     })
 }

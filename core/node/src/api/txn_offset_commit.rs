@@ -18,7 +18,7 @@ use millrace_coordinator::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse,
 };
 use millrace_metadata::membership::Feature;
-use millrace_metadata::{CONSUMER_OFFSETS, Topic};
+use millrace_metadata::{CONSUMER_OFFSETS, Image, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{Doubling, ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
 
@@ -28,13 +28,17 @@ use crate::call::{Answer, Call};
 use crate::wire::{self, WireError};
 
 /// The API `TxnOffsetCommit`.
-pub(super) const API: Api = Api { key: ApiKey::TxnOffsetCommit, min: 0, advertised_min: 0, max: 5, handle };
+pub(super) const API: Api = Api { key: ApiKey::TxnOffsetCommit, min: 0, advertised_min: 0, max: 6, handle };
 
 /// From this version on, clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 4;
 
 /// From this version on, the request itself adds the partition to the transaction (KIP-890).
 const ADDS_FROM: i16 = 5;
+
+/// From this version on, each topic has an id in place of its name, and clients know `GROUP_ID_NOT_FOUND` and
+/// `STALE_MEMBER_EPOCH` (KIP-1319).
+const TOPIC_IDS_FROM: i16 = 6;
 
 /// The pauses before another attempt, while the producer's previous transaction is still ending. The longest is the
 /// last. A client would wait 100 ms for a retry, and its previous transaction ends much sooner.
@@ -46,8 +50,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let allowed = cx.require(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     let allowed = allowed.and_then(|()| cx.require(Operation::Read, Resource::Group(&request.group_id)));
     let topics = request.topics.into_iter();
-    let topics =
-        topics.map(|topic| split(allowed.and_then(|()| cx.topic_for(Operation::Read, &image, &topic.name)), topic));
+    let topics = topics.map(|topic| split(allowed.and_then(|()| known_topic(cx, &image, &topic)), topic));
     let (results, topics): (Vec<_>, Vec<_>) = topics.unzip();
     let mut committing = PendingCommit {
         response: TxnOffsetCommitResponse::default().with_topics(results),
@@ -79,6 +82,18 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
+fn known_topic<'a>(
+    cx: &mut Context<'_>,
+    image: &'a Image,
+    topic: &TxnOffsetCommitRequestTopic,
+) -> Result<&'a Topic, ErrorCode> {
+    if cx.version >= TOPIC_IDS_FROM {
+        cx.topic_by_id_for(Operation::Read, image, topic.topic_id)
+    } else {
+        cx.topic_for(Operation::Read, image, &topic.name)
+    }
+}
+
 /// Returns the part of the response for `topic`, with an error for each unknown or refused partition, and the offsets of
 /// the other partitions.
 fn split(
@@ -105,11 +120,12 @@ fn split(
             commit_timestamp: None,
         });
     }
-    let name = if partitions.is_empty() { Arc::default() } else { groups::text(&topic.name) };
-    (
-        TxnOffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(results),
-        CommitTopic { name, partitions },
-    )
+    let name = match known {
+        Ok(known) if !partitions.is_empty() => Arc::clone(&known.name),
+        _ => Arc::default(),
+    };
+    let response = TxnOffsetCommitResponseTopic::default().with_name(topic.name).with_topic_id(topic.topic_id);
+    (response.with_partitions(results), CommitTopic { name, partitions })
 }
 
 /// A request that waits for one of the two coordinators.
@@ -194,6 +210,7 @@ impl PendingCommit {
                         producer: self.producer,
                         verified,
                         connection,
+                        knows_group_errors: cx.version >= TOPIC_IDS_FROM,
                     };
                     let request =
                         groups::with_client(cx, &self.commit.group, GroupRequest::CommitInTransaction(request));

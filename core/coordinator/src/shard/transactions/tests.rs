@@ -106,7 +106,13 @@ impl Stage {
 
     fn stage_on(&mut self, connection: Option<u64>, id: ProducerId, commit: CommitOffsets) {
         let verified = VerificationToken { leader_epoch: 1, log_end: 0, flow: TransactionFlow::V1 };
-        let request = CommitInTransaction { commit, producer: Producer { id, epoch: 0 }, verified, connection };
+        let request = CommitInTransaction {
+            commit,
+            producer: Producer { id, epoch: 0 },
+            verified,
+            connection,
+            knows_group_errors: false,
+        };
         self.ask(GroupRequest::CommitInTransaction(request));
     }
 
@@ -250,6 +256,20 @@ fn a_commit_is_refused_if_it_names_a_missing_member_or_is_too_large() {
     let codes: Vec<_> = stage.replies.iter().map(codes).collect();
     assert_eq!(codes, [ErrorCode::IllegalGeneration, ErrorCode::InvalidCommitOffsetSize]);
     assert!(stage.queue.is_empty() && stage.shard.is_empty());
+}
+
+#[test]
+fn a_producer_that_knows_the_errors_of_groups_learns_that_the_group_is_missing() {
+    let mut stage = Stage::new();
+    stage.ask(GroupRequest::CommitInTransaction(CommitInTransaction {
+        commit: CommitOffsets { generation: 3, member_id: "m".into(), ..commit(&[(0, 1)]) },
+        producer: Producer { id: 7, epoch: 0 },
+        verified: VerificationToken { leader_epoch: 1, log_end: 0, flow: TransactionFlow::V2 },
+        connection: None,
+        knows_group_errors: true,
+    }));
+    let Some(GroupResponse::Commit(topics)) = stage.replies.last() else { panic!("{:?}", stage.replies) };
+    assert_eq!(topics[0].partitions[0].1, ErrorCode::GroupIdNotFound);
 }
 
 /// Returns the log as compaction may leave it: without aborted records, and with only the last committed record of each

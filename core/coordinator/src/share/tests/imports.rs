@@ -220,7 +220,8 @@ fn an_open_transaction_keeps_its_offset() {
         let producer = Producer { id: 1, epoch: 0 };
         let flow = TransactionFlow::V1;
         let verified = VerificationToken { leader_epoch: 1, log_end: 0, flow };
-        let staged = CommitInTransaction { commit: commit(9), producer, verified, connection: None };
+        let staged =
+            CommitInTransaction { commit: commit(9), producer, verified, connection: None, knows_group_errors: false };
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 0, decided_at: None };
         for (request, expected) in
             [(GroupRequest::CommitInTransaction(staged), (0, 1)), (GroupRequest::WriteMarker(marker, None), afterwards)]

@@ -52,6 +52,7 @@ fn body(key: ApiKey, version: i16, id: TopicId) -> Bytes {
             return [&b"\0\x01g\0\0\0\0\0\0\0\0\0\x01\0\x05topic\0\0\0\x01"[..], &[0; 22][..]].concat().into();
         }
         (ApiKey::Produce, 13) | (ApiKey::OffsetCommit, 10) => with_id(8),
+        (ApiKey::TxnOffsetCommit, 6) => with_id(19),
         (ApiKey::Metadata, 10..) => [&[ONE][..], &[0; 16][..], &[ONE][..]].concat(),
         (ApiKey::FindCoordinator, 4) => vec![0, ONE, ONE],
         (ApiKey::FindCoordinator, _) => vec![ONE],

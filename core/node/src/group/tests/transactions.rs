@@ -14,7 +14,13 @@ fn verified(host: &Host) -> VerificationToken {
 
 fn staging(producer: Producer, verified: VerificationToken, offsets: &[(i32, i64)]) -> GroupRequest {
     let GroupRequest::Commit(commit) = commit(offsets, "") else { panic!("a commit") };
-    GroupRequest::CommitInTransaction(CommitInTransaction { commit, producer, verified, connection: None })
+    GroupRequest::CommitInTransaction(CommitInTransaction {
+        commit,
+        producer,
+        verified,
+        connection: None,
+        knows_group_errors: false,
+    })
 }
 
 fn stage(host: &mut Host, offsets: &[(i32, i64)]) {

@@ -29,9 +29,11 @@ fn commit_in_transaction(
     verifications: &[ErrorCode],
     written: ErrorCode,
 ) -> Vec<i16> {
+    let image = apis.world.shared.directory.image();
     let offsets = |name| {
+        let id = image.topic(name).map_or(uuid::Uuid::from_u128(5), |known| known.id.0);
         let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(42);
-        TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(vec![offset])
+        TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_topic_id(id).with_partitions(vec![offset])
     };
     let request =
         TxnOffsetCommitRequest::default().with_group_id(group("g")).with_topics(vec![offsets("x"), offsets("t")]);
@@ -55,6 +57,8 @@ fn commit_in_transaction(
                 }
                 Some((token, Call::Group(_, GroupRequest::CommitInTransaction(request)))) => {
                     assert_eq!(request.connection, (version < 5).then_some(cx.connection.serial));
+                    assert_eq!(request.knows_group_errors, version >= 6);
+                    assert!(request.commit.topics.iter().any(|topic| &*topic.name == "t"));
                     let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
                     waiting.resume(
                         cx,
@@ -90,6 +94,12 @@ fn a_failed_verification_gets_the_code_that_each_version_understands() {
             assert_eq!(codes, [UNKNOWN_TOPIC, expected.code()], "version {version} after {verifications:?}");
         }
     }
+}
+
+#[test]
+fn version_6_names_topics_by_their_ids() {
+    let codes = commit_in_transaction(&mut coordinating(), 6, &[ErrorCode::None], ErrorCode::None);
+    assert_eq!(codes, [ErrorCode::UnknownTopicId.code(), 0]);
 }
 
 #[test]
