@@ -63,9 +63,10 @@ const fn newest_recorded(key: ApiKey) -> i16 {
         ApiKey::DescribeShareGroupOffsets => 0,
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::WriteTxnMarkers => 1,
         ApiKey::DeleteGroups => 2,
-        ApiKey::ApiVersions | ApiKey::DescribeLogDirs => 4,
+        ApiKey::ApiVersions | ApiKey::DescribeLogDirs | ApiKey::FindCoordinator => 4,
         ApiKey::TxnOffsetCommit => 5,
         ApiKey::ListOffsets => 10,
+        ApiKey::Metadata => 12,
         _ => i16::MAX,
     }
 }

@@ -15,18 +15,18 @@ use super::groups;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
-/// The API `DeleteGroups`.
-pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_min: 0, max: 2, handle };
+/// The API `DeleteGroups`. Version 3 has a message, which says why a guard has refused a deletion.
+pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_min: 0, max: 3, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteGroupsRequest = wire::decode(body, cx.version)?;
-    guard::of_group_deletions(cx, &request.groups_names).check(cx, move |cx, refused| delete(cx, request, &refused))
+    guard::of_group_deletions(cx, &request.groups_names).check(cx, move |cx, refused| delete(cx, request, refused))
 }
 
 fn delete(
     cx: &mut Context<'_>,
     request: DeleteGroupsRequest,
-    refused: &BTreeMap<GroupId, ItemError>,
+    refused: BTreeMap<GroupId, ItemError>,
 ) -> Result<Step, WireError> {
     // A group that is named twice is deleted once and has one result, as in Kafka.
     let mut results = BTreeMap::<GroupId, ErrorCode>::new();
@@ -54,7 +54,15 @@ fn delete(
             }
         }
         let result = |(group, error): (GroupId, ErrorCode)| {
-            DeletableGroupResult::default().with_group_id(group).with_error_code(error.code())
+            // A client without the permission has another code, and does not learn the guard's reason.
+            let message = match refused.get(&group) {
+                Some(refusal) if refusal.code == error => Some(groups::string(&refusal.message)),
+                _ => None,
+            };
+            DeletableGroupResult::default()
+                .with_group_id(group)
+                .with_error_code(error.code())
+                .with_error_message(message)
         };
         let results = results.into_iter().map(result).collect();
         wire::encode_body(&DeleteGroupsResponse::default().with_results(results), version)

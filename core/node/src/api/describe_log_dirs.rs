@@ -1,6 +1,7 @@
 //! `DescribeLogDirs` (key 35): the size of each partition in this broker's data directory (KIP-113).
 //!
-//! The size of a tiered partition counts only the bytes on the disk.
+//! The size of a tiered partition counts only the bytes on the disk. The directory counts as *cordoned* (KIP-1066) if
+//! the broker gets no new replicas, as during its decommission.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
 /// The API `DescribeLogDirs`.
-pub(super) const API: Api = Api { key: ApiKey::DescribeLogDirs, min: 1, advertised_min: 1, max: 4, handle };
+pub(super) const API: Api = Api { key: ApiKey::DescribeLogDirs, min: 1, advertised_min: 1, max: 5, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeLogDirsRequest = wire::decode(body.clone(), cx.version)?;
@@ -57,6 +58,7 @@ fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDi
     let result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(cx.settings.log_dir.clone()))
         .with_topics(topics)
+        .with_is_cordoned(image.data_brokers().all(|broker| broker.id != cx.settings.broker_id))
         .with_total_bytes(bytes(space.total()))
         .with_usable_bytes(bytes(space.free()));
     let tags = if with_reports { reports::write_unreachable(cx.directory) } else { Tags::new() };

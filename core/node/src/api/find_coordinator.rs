@@ -20,8 +20,9 @@ use super::groups::string;
 use super::{Api, Context, Step, metadata_call, transaction_call};
 use crate::wire::{self, Frame, WireError};
 
-/// The API `FindCoordinator`.
-pub(super) const API: Api = Api { key: ApiKey::FindCoordinator, min: 0, advertised_min: 0, max: 4, handle };
+/// The API `FindCoordinator`. Version 6 adds a key type with which Kafka's brokers find the state of a share group. It
+/// is refused like any unknown type, since the group's own coordinator has that state.
+pub(super) const API: Api = Api { key: ApiKey::FindCoordinator, min: 0, advertised_min: 0, max: 6, handle };
 
 /// How long to wait for an internal topic to be created before telling the client to retry. This is well below the
 /// clients' request timeout of 30 s.

@@ -23,8 +23,8 @@ use super::groups::distinct;
 use super::{Api, Context, Step, referral};
 use crate::wire::{self, WireError};
 
-/// The API `Metadata`.
-pub(super) const API: Api = Api { key: ApiKey::Metadata, min: 0, advertised_min: 0, max: 12, handle };
+/// The API `Metadata`. Version 13 adds an error code for the whole response, which Kafka's brokers never set either.
+pub(super) const API: Api = Api { key: ApiKey::Metadata, min: 0, advertised_min: 0, max: 13, handle };
 
 /// The first version in which a request can identify a topic by its id (KIP-516).
 const BY_ID: i16 = 12;

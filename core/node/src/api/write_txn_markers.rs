@@ -23,7 +23,7 @@ use crate::call::Call;
 use crate::wire::{self, WireError};
 
 /// The API `WriteTxnMarkers`.
-pub(super) const API: Api = Api { key: ApiKey::WriteTxnMarkers, min: 1, advertised_min: 1, max: 1, handle };
+pub(super) const API: Api = Api { key: ApiKey::WriteTxnMarkers, min: 1, advertised_min: 1, max: 2, handle };
 
 /// The maximum number of markers that one request writes. Its further partitions get a retriable error.
 const MAX_MARKERS: usize = 10_000;
@@ -74,8 +74,9 @@ fn marker(wanted: &WritableTxnMarker) -> Marker {
     Marker {
         producer: Producer { id: wanted.producer_id.0, epoch: wanted.producer_epoch },
         outcome: if wanted.transaction_result { TransactionOutcome::Commit } else { TransactionOutcome::Abort },
-        // The tool names the epoch of the open transaction, as a marker from before KIP-890 does.
-        flow: TransactionFlow::V1,
+        // Kafka's tool leaves the version at 0, and names the epoch of the open transaction. A marker of KIP-890 must
+        // name a later epoch (KIP-1228).
+        flow: if wanted.transaction_version >= 2 { TransactionFlow::V2 } else { TransactionFlow::V1 },
         coordinator_epoch: wanted.coordinator_epoch,
         decided_at: None,
     }

@@ -1,6 +1,9 @@
 //! Tests of DescribeLogDirs over the wire, at every version.
 
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use millrace_metadata::membership::{MembershipChange, Operation, OperationKind};
+use millrace_metadata::{Change, Entry};
+use millrace_types::BrokerId;
 
 use super::*;
 use crate::testing::admin::{Admin, topic};
@@ -32,6 +35,17 @@ fn every_version_lists_every_partition() {
         assert_eq!(response.results[0].log_dir.as_str(), "/data");
         assert_eq!(response.results[0].total_bytes, -1, "unknown until the host has queried the disk");
     }
+}
+
+#[test]
+fn the_directory_of_a_leaving_broker_is_cordoned() {
+    let mut admin = Admin::new(&[]);
+    admin.broker(2);
+    assert!(!admin.request(5, &DescribeLogDirsRequest::default()).results[0].is_cordoned);
+    let kind = OperationKind::Decommission { broker: BrokerId(1), reduce_replicas: false };
+    let operation = Operation { number: 1, kind, bytes_per_second: None, moved: 0 };
+    admin.apply(&Entry::new(vec![Change::Membership(MembershipChange::BeginOperation(operation))]));
+    assert!(admin.request(5, &DescribeLogDirsRequest::default()).results[0].is_cordoned);
 }
 
 #[test]

@@ -342,7 +342,7 @@ fn groups_are_described_listed_and_deleted_at_every_version() {
             }
         }
     }
-    for version in 0..=2 {
+    for version in 0..=3 {
         let mut apis = GroupApis::with_offsets_topic();
         become_member(&mut apis, 9, 5);
         let mut other = commit(9, &string(""), -1, &[("t", 0)]);

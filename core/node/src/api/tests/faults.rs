@@ -54,7 +54,7 @@ fn body(key: ApiKey, version: i16, id: TopicId) -> Bytes {
         (ApiKey::Produce, 13) | (ApiKey::OffsetCommit, 10) => with_id(8),
         (ApiKey::TxnOffsetCommit, 6) => with_id(19),
         (ApiKey::Metadata, 10..) => [&[ONE][..], &[0; 16][..], &[ONE][..]].concat(),
-        (ApiKey::FindCoordinator, 4) => vec![0, ONE, ONE],
+        (ApiKey::FindCoordinator, 4..) => vec![0, ONE, ONE],
         (ApiKey::FindCoordinator, _) => vec![ONE],
         (ApiKey::DescribeConfigs | ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs, _) => vec![ONE, 2, ONE],
         (ApiKey::DeleteTopics | ApiKey::DescribeTopicPartitions | ApiKey::ShareFetch, _) => vec![ONE, ONE],

@@ -322,6 +322,20 @@ fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
 }
 
 #[test]
+fn a_marker_has_the_transaction_version_that_its_request_names() {
+    use millrace_types::TransactionFlow::{V1, V2};
+    for (transaction_version, flow) in [(0, V1), (1, V1), (2, V2)] {
+        let mut fixture = Fixture::new(9);
+        let topic = WritableTxnMarkerTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
+        let abort = WritableTxnMarker::default().with_transaction_version(transaction_version).with_topics(vec![topic]);
+        fixture.world.send(fixture.connection, 2, 1, &WriteTxnMarkersRequest::default().with_markers(vec![abort]));
+        let call = fixture.world.answer_routed(ErrorCode::None.into());
+        let RoutedCall::WriteMarker { marker, .. } = call else { panic!("{call:?}") };
+        assert_eq!(marker.flow, flow);
+    }
+}
+
+#[test]
 fn no_transaction_begins_before_the_upgrade_is_finalized() {
     let mut world = World::new(1);
     let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);

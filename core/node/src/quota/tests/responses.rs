@@ -19,7 +19,7 @@ use crate::wire::{self, Frame};
 /// The served versions whose responses do not have the field, as the codec documents them.
 const WITHOUT: &str = "Produce 0, ListOffsets 1, Metadata 0 1 2, OffsetCommit 1 2, OffsetFetch 1 2, FindCoordinator 0, \
     JoinGroup 0 1, Heartbeat 0, LeaveGroup 0, SyncGroup 0, DescribeGroups 0, ListGroups 0, SaslHandshake 0 1, \
-    ApiVersions 0, WriteTxnMarkers 1, SaslAuthenticate 0 1 2, DescribeQuorum 0 1 2";
+    ApiVersions 0, WriteTxnMarkers 1 2, SaslAuthenticate 0 1 2, DescribeQuorum 0 1 2";
 
 /// Returns the broker's response to a request whose fields are made from `bits`. Calls to other cores fail.
 fn response(world: &World, key: ApiKey, version: i16, bits: &[u8]) -> Option<Frame> {
