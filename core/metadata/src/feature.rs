@@ -136,6 +136,9 @@ features! {
     SchemaIdRanges = 4,
     /// Another broker takes over the work of an executor whose clock is wrong.
     ClockVerdicts = 4,
+
+    /// The keys of topics and groups that Kafka 4.4 has, and earlier releases refuse.
+    Kafka44Keys = 5,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which
@@ -150,13 +153,16 @@ mod tests {
     use crate::membership::Membership;
 
     /// The features that each release has added, from 0.1.0 on.
-    const RELEASED: [&str; 4] = [
+    const RELEASED: [&str; 5] = [
         "",
         "DynamicMembership Operations Gossip RelayedRequests InternalTopicGrowth Compaction Transactions \
          ConsumerProtocol ShareGroups Security",
         "SharedJournal TieredStorage ConditionalAppends LeadershipProbes Adoption HealthReports",
         "RestorePoints SharedDefaults ReplicationBySize ThrottledRates SchemaValidation Queues LinkExclusions \
          MirrorGaps StrayWrites OffsetImportTime FenceClaims FenceProbes",
+        "ClusterSwitches RecordedSizing LostBrokers MarkerHistory OffsetTopicIds GivingUpRecords Undo JaasUsers \
+         AclGroups TopicRules SlowJobs FoldedIds DeletedStores DerivedSettings AutomaticWitnesses ReturnStages \
+         ImportFloor CarriedTransactions SchemaIdRanges ClockVerdicts",
     ];
 
     #[test]

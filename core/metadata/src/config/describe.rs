@@ -7,17 +7,19 @@ use super::layers::{Candidate, DynamicConfigs, Layers, Source};
 use super::queue_keys::safe_default;
 use super::tiering::{TIERED_SEGMENT_BYTES, is_tiered};
 use super::{
-    CLIENT_METRICS_KEYS, DEAD_LETTER_USER, FOLLOWER_REPLICATION_THROTTLED_RATE, GROUP_KEYS, INTERNAL_SEGMENT_BYTES,
-    LEADER_REPLICATION_THROTTLED_RATE, LOG_DIR, REPLICA_ALTER_LOG_DIRS_RATE, SEGMENT_BYTES, TOPIC_KEYS, broker_keys,
-    derived,
+    CLIENT_METRICS_KEYS, CONSUMER_ASSIGNOR_OFFLOAD_ENABLE, DEAD_LETTER_USER, FOLLOWER_REPLICATION_THROTTLED_RATE,
+    GROUP_KEYS, INTERNAL_SEGMENT_BYTES, LEADER_REPLICATION_THROTTLED_RATE, LOG_DIR, REPLICA_ALTER_LOG_DIRS_RATE,
+    SEGMENT_BYTES, SHARE_ASSIGNOR_OFFLOAD_ENABLE, TOPIC_KEYS, broker_keys, derived,
 };
 
 /// Kafka lists these keys only while they are set. Cruise Control waits until a deleted throttle has no value.
-const ONLY_IF_SET: [&str; 4] = [
+const ONLY_IF_SET: [&str; 6] = [
+    CONSUMER_ASSIGNOR_OFFLOAD_ENABLE.name,
     FOLLOWER_REPLICATION_THROTTLED_RATE.name,
     INTERNAL_SEGMENT_BYTES.name,
     LEADER_REPLICATION_THROTTLED_RATE.name,
     REPLICA_ALTER_LOG_DIRS_RATE.name,
+    SHARE_ASSIGNOR_OFFLOAD_ENABLE.name,
 ];
 
 /// The name under which tools look for the data directory.
@@ -130,7 +132,7 @@ pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
         }
         row(key, set.into_iter().chain(inherited).collect(), false)
     };
-    GROUP_KEYS.iter().map(describe).collect()
+    GROUP_KEYS.iter().map(describe).filter(is_listed).collect()
 }
 
 /// Describes the cluster-wide broker defaults. As in Kafka, only the keys that were set at run time are listed.

@@ -13,6 +13,8 @@ use super::typed::{BrokerKey, GroupKey, keys, of};
 
 const STREAMS: &str = "Only stored, since Millrace has no streams groups.";
 
+const OFFLOAD: &str = "Has no effect: the coordinator computes assignments on its own thread.";
+
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
 }
@@ -44,6 +46,7 @@ keys! {
     CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = millis("consumer.assignment.interval.ms",
         [1_000, 0, INT], &[of(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS)],
         "Shortest time between two assignments of a consumer group.");
+    CONSUMER_ASSIGNOR_OFFLOAD_ENABLE: bool = key("consumer.assignor.offload.enable", Kind::Boolean(true), OFFLOAD);
     CONSUMER_HEARTBEAT_INTERVAL_MS: i64 = millis("consumer.heartbeat.interval.ms",
         [5_000, 1, INT], &[of(GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS)],
         "Interval at which members of a consumer group send heartbeats.");
@@ -60,6 +63,7 @@ keys! {
     SHARE_ASSIGNMENT_INTERVAL_MS: i64 = millis("share.assignment.interval.ms",
         ASSIGNMENT, &[of_kafka("group.share.assignment.interval.ms")],
         "Has no effect: a share group is assigned as soon as it changes.");
+    SHARE_ASSIGNOR_OFFLOAD_ENABLE: bool = key("share.assignor.offload.enable", Kind::Boolean(true), OFFLOAD);
     SHARE_AUTO_OFFSET_RESET: String = key("share.auto.offset.reset",
         Kind::Text(Some("latest"), Valid::OneOfOrDuration(&["earliest", "latest"])),
         "Where a share group begins to read a partition.");

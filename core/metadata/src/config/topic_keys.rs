@@ -142,6 +142,9 @@ keys! {
     MAX_COMPACTION_LAG_MS: i64 = key("max.compaction.lag.ms", long(1, i64::MAX),
         "How long a record of a compacted topic may stay uncompacted; without effect on others.").unit(Unit::Millis)
         .synonyms(&[of(LOG_CLEANER_MAX_COMPACTION_LAG_MS)]);
+    MAX_DECOMPRESSED_MESSAGE_BYTES: i64 = key("max.decompressed.message.bytes", int(1, 2_147_483_639),
+        "The largest record after decompression. Only the default is accepted, which sets no limit.").unit(Unit::Bytes)
+        .only("2147483639", "single records have no limit; max.message.bytes limits the compressed batch");
     MAX_MESSAGE_BYTES: i64 = key("max.message.bytes", int(0, 1_048_588),
         "The largest record batch, after compression. Never more than 104857600, the limit of messages between brokers.")
         .unit(Unit::Bytes).synonyms(&[of(MESSAGE_MAX_BYTES)]);
@@ -175,6 +178,11 @@ keys! {
     QUEUE_NAMES: Vec<String> = key("queue.names", Kind::List("", Valid::Any),
         "The queues whose jobs the topic holds, so that retention spares unfinished ones. Commas, blanks and percent \
          signs in a name are percent-encoded. The brokers maintain the key, which is derived until a client sets it.");
+    REMOTE_COPY_LAG_BYTES: i64 = key("remote.copy.lag.bytes", long(-1, -1),
+        "Has no effect, because remote.copy.lag.ms is 0.").unit(Unit::Bytes);
+    REMOTE_COPY_LAG_MS: i64 = key("remote.copy.lag.ms", long(-1, 0),
+        "How long a sealed segment waits before it is copied to the remote store.").unit(Unit::Millis)
+        .only("0", "a segment is copied as soon as it is sealed; remote.segment.ms decides when that is");
     REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Kind::Boolean(false),
         "Whether the topic stops copying segments to the remote store. This also stops the backup of its records.");
     REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Kind::Boolean(false),

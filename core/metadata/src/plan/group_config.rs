@@ -4,8 +4,8 @@ use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::ErrorCode;
 use millrace_types::acl::ResourceType;
 
-use super::apps;
 use super::edit::{Configs, changed, invalid};
+use super::{apps, recent_keys};
 use crate::command::ConfigOperation;
 use crate::config::{BrokerConfig, Share, derived, group_key};
 use crate::entry::Change;
@@ -117,6 +117,7 @@ pub(super) fn wanted(image: &Image, current: &Configs, operation: &ConfigOperati
         let row = group_key(key).ok_or_else(|| invalid(&format!("Unknown group config name: {key}")))?;
         *value = row.normalize(value).map_err(|error| invalid(&error.to_string()))?;
     }
+    recent_keys::check(image, &new)?;
     apps::complete_group_settings(&mut new, &marked, image)?;
     derived::mark(&mut new, marked);
     Ok(new)

@@ -20,6 +20,7 @@ mod manual;
 mod membership;
 mod operations;
 mod reassignments;
+mod recent_keys;
 mod security;
 mod set_configs;
 mod switches;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::apps;
 use super::edit::invalid;
+use super::{apps, recent_keys};
 use crate::config::{
     CLEANUP_POLICY, COMPRESSION_LZ4_LEVEL, COMPRESSION_TYPE, Compression, ConfigError, DELETE_RETENTION_MS,
     INTERNAL_SEGMENT_BYTES, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS,
@@ -33,6 +33,7 @@ pub(super) fn check(name: &str, mut overrides: Overrides, image: &Image) -> Resu
         let value = row.normalize(&value).map_err(|error: ConfigError| invalid(&error.to_string()))?;
         checked.insert(key, value);
     }
+    recent_keys::check(image, &checked)?;
     apps::complete_topic_settings(name, &mut checked, image)?;
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;

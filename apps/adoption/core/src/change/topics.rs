@@ -41,7 +41,7 @@ use crate::timing::Timing;
 const PARTITIONS_PER_COMMAND: i32 = 2_000;
 
 /// Parts of the keys whose values no client notices.
-const HARMLESS: [&str; 5] = ["segment.", "index.", ".level", "unclean.", "min.insync."];
+const HARMLESS: [&str; 6] = ["segment.", "index.", ".level", "unclean.", "min.insync.", ".decompressed."];
 
 /// A setting of the source that does not apply here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -190,6 +190,22 @@ fn other_spellings_of_a_limit_pass_no_rule_and_wait_for_the_finalization() {
 }
 
 #[test]
+fn the_keys_of_kafka_4_4_take_no_value_that_needs_a_missing_feature_and_wait_for_the_finalization() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    for pair in ["max.decompressed.message.bytes=2147483639", "remote.copy.lag.bytes=1000", "remote.copy.lag.ms=0"] {
+        set(&mut cluster, "t", pair).unwrap();
+        assert!(set(&mut at_level(4, &[]), "t", pair).unwrap_err().contains("finalize"), "{pair}");
+    }
+    for pair in ["max.decompressed.message.bytes=1000", "remote.copy.lag.bytes=-2", "remote.copy.lag.ms=-1"] {
+        assert!(set(&mut cluster, "t", pair).unwrap_err().contains("Invalid value"), "{pair}");
+    }
+    let operation = ConfigOperation::Replace(listed(&pairs("share.assignor.offload.enable=false")));
+    let resources = vec![ResourceChange { resource: ConfigResource::Group("g".into()), operation }];
+    let result = at_level(4, &[]).run(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+    assert!(format!("{result:?}").contains("finalize"), "{result:?}");
+}
+
+#[test]
 fn the_brokers_take_any_negative_limit_after_the_finalization() {
     let pair = "log.retention.bytes=-2";
     assert!(set(&mut at_level(3, &[]), "", pair).unwrap_err().contains("finalize"));

@@ -17,7 +17,7 @@ use crate::membership::Feature;
 use crate::outcome::Outcome;
 use crate::plan::create_topics::Draft;
 use crate::plan::edit::Configs;
-use crate::plan::topic_config;
+use crate::plan::{recent_keys, topic_config};
 use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
@@ -93,6 +93,7 @@ impl<'a> SettingsCopier<'a> {
         for key in own {
             // A key of the link that is neither carried nor left out has its default.
             if why_own(key).is_none()
+                && !recent_keys::is_early(self.image, key)
                 && carried.left_out.iter().all(|one| one.key != *key)
                 && let Some((_, Some(default))) = self.keys.get(key.as_str())
                 && !default.is_empty()
