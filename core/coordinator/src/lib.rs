@@ -25,6 +25,7 @@ mod consumer;
 mod deliveries;
 mod group;
 mod import;
+mod incremental;
 mod member_id;
 mod memory;
 pub mod mutation;

@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ConsumerGroup, FIRST_EPOCH};
+use super::ConsumerGroup;
+use crate::incremental::{FIRST_EPOCH, set};
 use crate::memory::{ASSIGNED_BYTES, shrink};
 use crate::record::{
     ConsumerKey, ConsumerMember, CurrentValue, EpochValue, FormatError, Partitions, PatternValue, decode_target,
     encode_target,
 };
 use crate::work::{GroupContext, Timer, Usage};
-
-/// An estimate of the bytes that a record needs besides its key and value.
-const RECORD_OVERHEAD_BYTES: usize = 16;
 
 /// The decoded content of one record. `None` stands for a tombstone.
 #[derive(Debug)]
@@ -69,20 +67,18 @@ impl Change {
 impl ConsumerGroup {
     /// Appends the record of `change` and applies it. Does nothing if the log already has that value.
     pub(super) fn write(&mut self, change: Change, work: &mut GroupContext<'_>) {
-        let key = change.key();
-        let value = change.value();
-        if self.records.get(&key) != value.as_ref() {
-            work.append(key.encode(&self.id), value.clone());
-            self.apply(change, value);
+        if self.records.write(change.key(), change.value(), work) {
+            self.apply(change);
         }
     }
 
-    /// Applies a record. `value` is the encoded form of `change`.
-    pub(crate) fn apply(&mut self, change: Change, value: Option<Bytes>) {
-        let key = change.key();
-        self.record_bytes -= self.stored_bytes(&key);
-        set(&mut self.records, key.clone(), value);
-        self.record_bytes += self.stored_bytes(&key);
+    /// Applies a record of the log. `value` is the encoded form of `change`.
+    pub(crate) fn replay(&mut self, change: Change, value: Option<Bytes>) {
+        self.records.note(change.key(), value);
+        self.apply(change);
+    }
+
+    fn apply(&mut self, change: Change) {
         match change {
             Change::Epoch(value) => self.epoch = value.unwrap_or(FIRST_EPOCH),
             Change::TargetEpoch(value) => self.target_epoch = value.unwrap_or(FIRST_EPOCH),
@@ -165,9 +161,7 @@ impl ConsumerGroup {
 
     /// Appends a tombstone for each of the group's records, and cancels its timers.
     pub(crate) fn delete(self, work: &mut GroupContext<'_>) {
-        for key in self.records.keys() {
-            work.append(key.encode(&self.id), None);
-        }
+        self.records.delete(work);
         work.cancel(&Timer::Members(self.id.clone()));
         work.cancel(&Timer::Patterns(self.id));
     }
@@ -179,10 +173,11 @@ impl ConsumerGroup {
 
     /// The resources that the members and their assignments use.
     pub(crate) fn usage(&self) -> Usage {
-        let member_bytes = if self.has_members() { self.record_bytes } else { 0 };
+        let record_bytes = self.records.bytes();
+        let member_bytes = if self.has_members() { record_bytes } else { 0 };
         let members = self.members.len();
         let consumer_groups = usize::from(self.is_stored());
-        Usage { members, member_bytes, record_bytes: self.record_bytes, consumer_groups, ..Usage::default() }
+        Usage { members, member_bytes, record_bytes, consumer_groups, ..Usage::default() }
     }
 
     /// The memory of the assigned partitions, beyond their records.
@@ -202,25 +197,12 @@ impl ConsumerGroup {
             shrink(&mut self.subscriptions);
             shrink(&mut self.hidden);
             shrink(&mut self.heard);
-            self.sessions.shrink();
-            self.rebalances.shrink();
+            self.deadlines.shrink();
         }
-    }
-
-    /// The size of the record `key` in the log; 0 if there is none.
-    pub(super) fn stored_bytes(&self, key: &ConsumerKey) -> usize {
-        self.records.get(key).map_or(0, |value| RECORD_OVERHEAD_BYTES + key.encoded_len(&self.id) + value.len())
     }
 }
 
 /// The distinct names of the classic protocols that `member` supports.
 fn protocol_names(member: &ConsumerMember) -> BTreeSet<&Arc<str>> {
     member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect()
-}
-
-fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {
-    match value {
-        Some(value) => map.insert(key, value),
-        None => map.remove(&key),
-    };
 }

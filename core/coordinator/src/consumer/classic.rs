@@ -8,13 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::{CONSUMER, ConsumerGroup, may_describe_classic, millis};
+use super::{CONSUMER, ConsumerGroup, may_describe_classic};
 use crate::catalog::Catalog;
 use crate::config::Migration;
+use crate::incremental::{Progress, millis};
 use crate::member_id::MemberIds;
 use crate::record::{
-    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Progress,
-    Subscription, by_topic, encode_assignment,
+    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Subscription,
+    by_topic, encode_assignment,
 };
 use crate::request::{Heartbeat, JoinGroup, JoinProtocol, LeavingMember, SyncGroup};
 use crate::response::{JoinedGroup, LeftMember, SyncedGroup};
@@ -128,7 +129,7 @@ impl ConsumerGroup {
         let assignment = classic_assignment(current.assigned.keys(), work.catalog);
         // A member that must give up partitions keeps its timeout, until it joins again without them.
         if current.progress != Progress::Revoking {
-            self.rebalances.cancel(id);
+            self.deadlines.rebalances.cancel(id);
         }
         self.restart_session(id, work);
         Ok(SyncedGroup { error: ErrorCode::None, protocol_type: Some(CONSUMER.into()), protocol, assignment })
@@ -149,7 +150,7 @@ impl ConsumerGroup {
         if !is_behind && !self.has_free_partitions(id) {
             return Ok(());
         }
-        if !self.rebalances.contains(id) {
+        if !self.deadlines.rebalances.contains(id) {
             self.start_rebalance_timeout(id, work);
         }
         Err(ErrorCode::RebalanceInProgress)

@@ -8,9 +8,6 @@
 //! release a partition that the member still reads. The coordinator refuses that member's further commits for the
 //! partition (A5).
 //!
-//! If a member has stopped sending heartbeats, the coordinator asks the others to send theirs just after that member's
-//! session will expire. They then get its partitions without delay.
-//!
 //! A group can override settings such as its session timeout. `group.consumer.min.*` and `group.consumer.max.*` bound
 //! these overrides, but not the broker's own defaults.
 
@@ -20,20 +17,14 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
-use super::{Change, ConsumerGroup, STATIC_LEAVE_EPOCH};
+use super::{Change, ConsumerGroup};
 use crate::config::ConsumerConfig;
+use crate::incremental::{Progress, STATIC_LEAVE_EPOCH, millis};
 use crate::pattern::Pattern;
-use crate::record::{ConsumerMember, CurrentValue, MAX_STRING_BYTES, Partitions, Progress, by_topic};
+use crate::record::{ConsumerMember, CurrentValue, MAX_STRING_BYTES, by_topic};
 use crate::request::ConsumerHeartbeat;
 use crate::response::{ConsumerHeartbeatResult, Refusal};
 use crate::work::GroupContext;
-
-/// The heartbeat interval of a member that waits for an assignment or for partitions. Members learn of progress only
-/// from heartbeats, so the normal interval would add seconds to each step of a rebalance.
-const WAITING_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long after the end of a silent member's session the other members are asked to send their next heartbeat.
-const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
 
 /// Checks the parts of a request that do not depend on the members of the group. `group` is the request's group, if it
 /// exists. A pattern that the group has resolved before is not compiled again.
@@ -92,7 +83,7 @@ pub(crate) fn member_of(request: &ConsumerHeartbeat, mut member: ConsumerMember)
     member.instance_id = request.instance_id.clone().or(member.instance_id);
     member.rack = request.rack.clone().or(member.rack);
     member.assignor = request.assignor.clone().or(member.assignor);
-    member.rebalance_timeout_ms = request.rebalance_timeout.map_or(member.rebalance_timeout_ms, super::millis);
+    member.rebalance_timeout_ms = request.rebalance_timeout.map_or(member.rebalance_timeout_ms, millis);
     member.client_id = request.client_id.clone();
     member.client_host = request.client_host.clone();
     member.classic = None;
@@ -184,9 +175,7 @@ impl ConsumerGroup {
     /// Checks the member id and the epoch of a member that has already joined, and returns the id.
     fn sender(&self, request: &ConsumerHeartbeat) -> Result<Arc<str>, Refusal> {
         let (_, current) = self.find(&request.member_id, request.instance_id.as_ref())?;
-        let is_late = is_overtaken(request.epoch, self.heard.get(&request.member_id));
-        let has_missed = !is_late && has_missed_response(current, request.epoch, request.owned.as_ref());
-        if request.epoch == current.epoch || has_missed {
+        if current.accepts(request.epoch, request.owned.as_ref(), self.heard.get(&request.member_id)) {
             return Ok(request.member_id.clone());
         }
         let text = format!("The member epoch is {}, not {}. The member must join again.", current.epoch, request.epoch);
@@ -198,10 +187,9 @@ impl ConsumerGroup {
         let (_, current) = self.find(id, request.instance_id.as_ref())?;
         if request.epoch == STATIC_LEAVE_EPOCH {
             // The member keeps its assigned partitions until its session ends, in case its next process comes in time.
-            let assigned = current.assigned.keys().map(|partition| (*partition, 0)).collect();
-            let away = CurrentValue { epoch: STATIC_LEAVE_EPOCH, assigned, ..CurrentValue::default() };
+            let away = current.away();
             self.write(Change::Current(id.clone(), Some(away)), work);
-            self.rebalances.cancel(id);
+            self.deadlines.rebalances.cancel(id);
         } else {
             self.remove_members(std::slice::from_ref(id), work);
         }
@@ -213,24 +201,6 @@ impl ConsumerGroup {
         let is_waiting = current.progress == Progress::Waiting
             || (self.epoch.epoch > self.target_epoch.epoch && self.refused_epoch != Some(self.epoch.epoch))
             || self.searches.is_running();
-        // If another member has fallen silent, its partitions are reassigned by the first heartbeat after its session.
-        let until_expiry = self.sessions.next().since(work.now.instant).saturating_add(EXPIRY_MARGIN);
-        let wanted = if is_waiting { WAITING_INTERVAL } else { until_expiry.max(WAITING_INTERVAL) };
-        wanted.min(self.timing(work).heartbeat_interval)
+        self.deadlines.interval(is_waiting, self.timing(work).heartbeat_interval, work.now.instant)
     }
-}
-
-/// Whether a request with an outdated epoch is explained by a lost response (groups A4). The member must use its
-/// previous epoch, and must not claim a partition that it has lost.
-#[mutation(FenceAfterLostResponse => false)]
-fn has_missed_response(current: &CurrentValue, epoch: i32, owned: Option<&Partitions>) -> bool {
-    let is_its_own = |owned: &Partitions| owned.iter().all(|partition| current.owned_since(partition).is_some());
-    epoch == current.previous_epoch && owned.is_some_and(is_its_own)
-}
-
-/// Whether the member has used a later epoch since it sent this request (groups A4). Such a request comes over a
-/// connection that the member has given up, and would release the partitions that it has got meanwhile.
-#[mutation(AcceptLateHeartbeat => false)]
-fn is_overtaken(epoch: i32, heard: Option<&i32>) -> bool {
-    heard.is_some_and(|heard| epoch < *heard)
 }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, Instant};
+use millrace_types::ErrorCode;
 
-use super::{Change, ConsumerGroup, duration};
+use super::{Change, ConsumerGroup};
 use crate::config::ConsumerTiming;
+use crate::incremental::{RecordKey, duration};
 use crate::memory::{COPIES, next_member_memory};
-use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, Progress};
+use crate::record::{ConsumerKey, ConsumerMember, CurrentValue};
 use crate::response::Refusal;
 use crate::work::{GroupContext, Timer};
 
@@ -30,7 +31,7 @@ impl ConsumerGroup {
         if bytes > work.config.max_record_bytes {
             return full("The member's subscription exceeds max.message.bytes of __consumer_offsets.");
         }
-        let freed = replaced.map_or(0, |id| self.stored_bytes(&ConsumerKey::Member(id.clone())));
+        let freed = replaced.map_or(0, |id| self.records.stored_bytes(&ConsumerKey::Member(id.clone())));
         let place = if replaced.is_none() { next_member_memory(self.members.len()) } else { 0 };
         Ok(work.check_room(place + COPIES * bytes.saturating_sub(freed))?)
     }
@@ -62,12 +63,7 @@ impl ConsumerGroup {
         }
         let member = self.members.get(old).cloned();
         let target = self.targets.get(old).cloned();
-        let mut current = self.current.get(old).cloned().unwrap_or_default();
-        // The new process has no epoch yet, and has never consumed the partitions that the old one had to give up.
-        current.epoch = 0;
-        current.previous_epoch = 0;
-        current.progress = Progress::Stable;
-        current.revoking.clear();
+        let current = self.current.get(old).map(CurrentValue::inherited).unwrap_or_default();
         self.erase(old, work);
         self.write(Change::Member(new.clone(), member), work);
         self.write(Change::Target(new.clone(), target), work);
@@ -91,8 +87,7 @@ impl ConsumerGroup {
         self.write(Change::Member(id.clone(), None), work);
         self.hidden.remove(id);
         self.heard.remove(id);
-        self.sessions.cancel(id);
-        self.rebalances.cancel(id);
+        self.deadlines.cancel(id);
     }
 
     /// Checks that `id` is a member and, if `instance_id` is given, the current process of that static member.
@@ -118,33 +113,27 @@ impl ConsumerGroup {
             Some(classic) => duration(classic.session_timeout_ms),
             None => self.timing(work).session_timeout,
         };
-        self.sessions.set(id.clone(), work.now.instant.after(timeout));
+        self.deadlines.sessions.set(id.clone(), work.now.instant.after(timeout));
     }
 
     /// Gives a member its rebalance timeout to act. The member is removed unless the timeout is cancelled before.
     pub(super) fn start_rebalance_timeout(&mut self, id: &Arc<str>, work: &GroupContext<'_>) {
         if let Some(member) = self.members.get(id) {
-            self.rebalances.set(id.clone(), work.now.instant.after(duration(member.rebalance_timeout_ms)));
+            self.deadlines.rebalances.set(id.clone(), work.now.instant.after(duration(member.rebalance_timeout_ms)));
         }
     }
 
     /// Removes the members whose session or rebalance timeout has expired.
     pub(crate) fn expire_members(&mut self, work: &mut GroupContext<'_>) {
-        let now = work.now.instant;
-        let expired: Vec<_> =
-            std::iter::from_fn(|| self.sessions.pop(now).or_else(|| self.rebalances.pop(now))).collect();
+        let expired = self.deadlines.take_expired(&self.id, work.now.instant);
         if !expired.is_empty() {
-            tracing::info!(group = &*self.id, members = ?expired, "removing group members that have timed out");
             self.remove_members(&expired, work);
         }
     }
 
     /// Sets the shard's timers to this group's next deadlines. Must be called after every change of the group.
     pub(crate) fn set_timers(&self, work: &mut GroupContext<'_>) {
-        match self.sessions.next().min(self.rebalances.next()) {
-            Instant::NEVER => work.cancel(&Timer::Members(self.id.clone())),
-            at => work.timers.set(Timer::Members(self.id.clone()), at),
-        }
+        self.deadlines.set_timer(&self.id, work);
         if self.searches.is_running() {
             work.timers.set(Timer::Patterns(self.id.clone()), work.now.instant);
         }

@@ -1,6 +1,6 @@
 //! Groups that use the consumer protocol (KIP-848), in which the coordinator assigns the partitions.
 //!
-//! - `store` writes and replays the records, and keeps the indexes over them.
+//! - `changes` writes and replays the records, and keeps the indexes over them.
 //! - `heartbeat` answers `ConsumerGroupHeartbeat`, and `classic` the requests of members with the classic protocol.
 //! - `membership` adds and removes members, and `patterns` resolves their regular expressions.
 //! - `hidden` keeps topics from members that may not describe them.
@@ -22,9 +22,7 @@ mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
 use millrace_types::TopicPartition;
 
 pub(crate) use changes::Change;
@@ -32,17 +30,11 @@ pub(crate) use heartbeat::{check_heartbeat, member_of};
 pub(crate) use hidden::may_describe_classic;
 pub(crate) use migration::named_topics;
 
+use crate::incremental::{Deadlines, FIRST_EPOCH, Ledger};
 use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, EpochValue, Partitions, PatternValue, Subscription};
-use crate::timers::Timers;
 
 /// The protocol type of Kafka's consumers. The coordinator parses member metadata only for this type.
 pub(crate) const CONSUMER: &str = "consumer";
-
-/// The member epoch with which a static member leaves while it keeps its partitions.
-const STATIC_LEAVE_EPOCH: i32 = -2;
-
-/// The epochs of a new group. They begin at 1, because a member epoch of 0 means that the member is joining.
-const FIRST_EPOCH: EpochValue = EpochValue { epoch: 1, detail: 0 };
 
 /// The members and assignments of a group that uses the consumer protocol. Its offsets are stored outside.
 ///
@@ -63,10 +55,7 @@ pub(crate) struct ConsumerGroup {
     current: BTreeMap<Arc<str>, CurrentValue>,
     patterns: BTreeMap<Arc<str>, PatternValue>,
 
-    /// The latest value of each of the group's records in the log.
-    records: BTreeMap<ConsumerKey, Bytes>,
-    /// The size of `records` in the log.
-    record_bytes: usize,
+    records: Ledger<ConsumerKey>,
     /// The member that owns each partition, or still has to give it up.
     owners: BTreeMap<TopicPartition, Arc<str>>,
     /// The member ids of static members by instance id.
@@ -87,15 +76,13 @@ pub(crate) struct ConsumerGroup {
     hidden: BTreeMap<Arc<str>, hidden::HiddenTopics>,
     /// The epoch in the last accepted heartbeat of each member.
     heard: BTreeMap<Arc<str>, i32>,
-    /// When the session of each member ends.
-    sessions: Timers<Arc<str>>,
-    /// When a member is removed because it has not done its part of a rebalance.
-    rebalances: Timers<Arc<str>>,
+    deadlines: Deadlines,
 }
 
 impl ConsumerGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
         Self {
+            records: Ledger::new(id.clone()),
             id,
             epoch: FIRST_EPOCH,
             target_epoch: FIRST_EPOCH,
@@ -103,8 +90,6 @@ impl ConsumerGroup {
             targets: BTreeMap::new(),
             current: BTreeMap::new(),
             patterns: BTreeMap::new(),
-            records: BTreeMap::new(),
-            record_bytes: 0,
             owners: BTreeMap::new(),
             statics: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
@@ -115,22 +100,11 @@ impl ConsumerGroup {
             searches: patterns::Searches::default(),
             hidden: BTreeMap::new(),
             heard: BTreeMap::new(),
-            sessions: Timers::new(),
-            rebalances: Timers::new(),
+            deadlines: Deadlines::new(),
         }
     }
 
     pub(crate) fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
-}
-
-/// Converts a timeout of a record. A negative one counts as zero.
-pub(crate) fn duration(millis: i32) -> Duration {
-    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
-}
-
-/// Converts a timeout for a record. One that is too long becomes the longest that fits.
-pub(crate) fn millis(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

@@ -6,12 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Timestamp, TopicPartition};
 
-use super::{ConsumerGroup, STATIC_LEAVE_EPOCH};
+use super::ConsumerGroup;
 use crate::catalog::Catalog;
-use crate::record::CurrentValue;
+use crate::incremental::STATIC_LEAVE_EPOCH;
 use crate::request::CommitOffsets;
 
 impl ConsumerGroup {
@@ -30,7 +29,7 @@ impl ConsumerGroup {
         let is_owner = || {
             request.topics.iter().all(|topic| {
                 let Some((id, _)) = catalog.public_topic(&topic.name) else { return false };
-                topic.partitions.iter().all(|at| has_owned_since(current, TopicPartition::new(id, at.partition), epoch))
+                topic.partitions.iter().all(|at| current.has_owned_since(&TopicPartition::new(id, at.partition), epoch))
             })
         };
         if epoch == current.epoch || (epoch < current.epoch && is_owner()) {
@@ -78,11 +77,4 @@ impl ConsumerGroup {
     pub(crate) fn empty_since(&self) -> Option<Timestamp> {
         Some(self.target_epoch.detail).filter(|at| !self.has_members() && *at > 0)
     }
-}
-
-/// Whether the member has owned `partition` without a break since `epoch` (groups A5, KIP-1251). A commit with that
-/// epoch cannot overwrite the progress of another owner, even if the member's epoch has risen since.
-#[mutation(CommitByFormerOwner => true)]
-fn has_owned_since(current: &CurrentValue, partition: TopicPartition, epoch: i32) -> bool {
-    current.owned_since(&partition).is_some_and(|since| since <= epoch)
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Change, ConsumerGroup};
+use crate::incremental::RecordKey;
 use crate::memory::COPIES;
 use crate::pattern::Pattern;
 use crate::record::{ConsumerKey, PatternValue};
@@ -115,7 +116,7 @@ impl ConsumerGroup {
         let key = ConsumerKey::Pattern(pattern.clone());
         let bytes = key.encoded_len(&self.id) + value.encode().len();
         let stored = self.patterns.get(&pattern).map(|stored| &stored.topics);
-        let growth = COPIES * bytes.saturating_sub(self.stored_bytes(&key));
+        let growth = COPIES * bytes.saturating_sub(self.records.stored_bytes(&key));
         if bytes > work.config.max_record_bytes || work.check_room(growth).is_err() {
             tracing::warn!(
                 group = &*self.id,

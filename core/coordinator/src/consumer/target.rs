@@ -8,16 +8,14 @@
 //! does not fit, the group keeps the previous one, and the broker warns.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
 use std::sync::Arc;
-
-use siphasher::sip::SipHasher13;
 
 use super::assignor::{AssignorInput, Candidate};
 use super::hidden::HiddenTopics;
-use super::{Change, ConsumerGroup, millis};
+use super::{Change, ConsumerGroup};
 use crate::catalog::Catalog;
 use crate::config::{Assignor, ConsumerConfig};
+use crate::incremental::{hash_topics, is_recent};
 use crate::memory::{ASSIGNED_BYTES, COPIES};
 use crate::record::{ConsumerKey, EpochValue, Subscription};
 use crate::work::GroupContext;
@@ -56,11 +54,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether the assignment interval has passed. The interval lets many members that start together share one run of
-    /// the assignor (KIP-1263). The first member of a group does not wait.
+    /// Whether the assignment interval has passed. The first member of a group does not wait.
     fn is_assignment_due(&self, work: &GroupContext<'_>) -> bool {
-        let interval = i64::from(millis(self.timing(work).assignment_interval));
-        self.targets.is_empty() || !(0..interval).contains(&work.now.wall.saturating_sub(self.target_epoch.detail))
+        self.targets.is_empty() || !is_recent(self.target_epoch, self.timing(work).assignment_interval, work.now.wall)
     }
 
     /// Marks the target assignment as outdated.
@@ -69,16 +65,9 @@ impl ConsumerGroup {
         self.write(Change::Epoch(Some(epoch)), work);
     }
 
-    /// Hashes the ids and partition counts of the subscribed topics. The hash is stored, so that the next coordinator
-    /// can tell whether the topics have changed (KIP-1101).
+    /// Hashes the ids and partition counts of the subscribed topics.
     pub(super) fn topics_hash(&self, catalog: &dyn Catalog) -> i64 {
-        let names: BTreeSet<_> = self.subscribed_names().collect();
-        let mut hasher = SipHasher13::new();
-        for (id, partitions) in names.into_iter().filter_map(|name| catalog.public_topic(name)) {
-            hasher.write(id.0.as_bytes());
-            hasher.write(&partitions.to_be_bytes());
-        }
-        hasher.finish().cast_signed()
+        hash_topics(self.subscribed_names().collect(), catalog)
     }
 
     /// The names of all subscribed topics. A name can appear several times, but each pattern is expanded only once.
@@ -175,7 +164,7 @@ impl ConsumerGroup {
             counts.map(|count| count * PARTITION_BYTES + count.min(self.members.len()) * TOPIC_BYTES).sum();
         let keys =
             self.members.keys().flat_map(|id| [ConsumerKey::Target(id.clone()), ConsumerKey::Current(id.clone())]);
-        let growth = needed.saturating_sub(keys.map(|key| self.stored_bytes(&key)).sum());
+        let growth = needed.saturating_sub(keys.map(|key| self.records.stored_bytes(&key)).sum());
         work.check_room(added * ASSIGNED_BYTES + COPIES * growth).is_ok()
     }
 

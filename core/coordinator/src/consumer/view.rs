@@ -9,19 +9,17 @@ use super::classic::classic_assignment;
 use super::{CONSUMER, ConsumerGroup};
 use crate::catalog::Catalog;
 use crate::config::ConsumerConfig;
-use crate::record::{ConsumerMember, CurrentValue, Progress, by_topic, encode_subscription};
+use crate::record::{ConsumerMember, CurrentValue, by_topic, encode_subscription};
 use crate::response::{AssignedTopic, DescribedConsumer, DescribedConsumerGroup, DescribedGroup, DescribedMember};
 use crate::state::{ConsumerState, GroupState, GroupType};
 
 impl ConsumerGroup {
     pub(crate) fn state(&self) -> ConsumerState {
-        let is_settled =
-            |current: &CurrentValue| current.progress == Progress::Stable && current.epoch == self.target_epoch.epoch;
         if !self.has_members() {
             ConsumerState::Empty
         } else if self.epoch.epoch > self.target_epoch.epoch {
             ConsumerState::Assigning
-        } else if self.current.values().all(is_settled) {
+        } else if self.current.values().all(|current| current.is_settled(self.target_epoch.epoch)) {
             ConsumerState::Stable
         } else {
             ConsumerState::Reconciling
@@ -91,7 +89,7 @@ impl ConsumerGroup {
         assert!(self.current.values().all(|current| current.epoch <= self.target_epoch.epoch));
         assert!(self.members.keys().eq(self.current.keys()));
         assert!(self.targets.keys().all(|id| self.members.contains_key(id)));
-        assert_eq!(self.sessions.len(), self.members.len());
+        assert_eq!(self.deadlines.sessions.len(), self.members.len());
         assert_eq!(self.subscriptions.values().sum::<usize>(), self.members.len());
         let classic = self.members.values().filter_map(|member| member.classic.as_ref());
         assert_eq!(
@@ -99,7 +97,7 @@ impl ConsumerGroup {
             classic.map(|classic| classic.protocols.len()).sum::<usize>()
         );
         assert_eq!(self.statics.len(), self.members.values().filter(|member| member.instance_id.is_some()).count());
-        assert_eq!(self.record_bytes, self.records.keys().map(|key| self.stored_bytes(key)).sum::<usize>());
+        self.records.assert_invariants();
         let owned = self.current.iter().flat_map(|(id, current)| current.owned().map(move |at| (at, id)));
         let mut owned: Vec<_> = owned.collect();
         owned.sort();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::consumer::{duration, millis};
+use crate::incremental::{duration, millis};
 use crate::member_id::drawn_len;
 use crate::record::MemberValue;
 use crate::request::{JoinGroup, JoinProtocol};

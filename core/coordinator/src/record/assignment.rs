@@ -8,48 +8,18 @@ use millrace_types::{TopicId, TopicPartition};
 use super::FormatError;
 use super::consumer_value::{begin, open};
 use super::reader::Reader;
+use crate::incremental::{Current, Progress};
 
 /// A set of partitions.
 pub(crate) type Partitions = BTreeSet<TopicPartition>;
 
 /// Partitions, each with the member epoch in which its member received it (KIP-1251).
-pub(crate) type OwnedPartitions = BTreeMap<TopicPartition, i32>;
-
-/// How far a member has come on the way to its target assignment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Progress {
-    /// The member owns exactly the target assignment of its epoch.
-    #[default]
-    Stable = 0,
-    /// The member must give up partitions before it enters the next epoch.
-    Revoking = 1,
-    /// The member waits for partitions that other members still own.
-    Waiting = 2,
-}
+type OwnedPartitions = BTreeMap<TopicPartition, i32>;
 
 /// The epoch and the partitions of a member, Kafka's `ConsumerGroupCurrentMemberAssignmentValue`.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct CurrentValue {
-    pub(crate) epoch: i32,
-    /// The epoch that the member still uses if it has missed the response with `epoch`.
-    pub(crate) previous_epoch: i32,
-    pub(crate) progress: Progress,
-    pub(crate) assigned: OwnedPartitions,
-    /// The partitions that the member was told to give up, and has not yet reported as given up.
-    pub(crate) revoking: OwnedPartitions,
-}
+pub(crate) type CurrentValue = Current<TopicPartition>;
 
 impl CurrentValue {
-    /// The partitions that the member may be consuming.
-    pub(crate) fn owned(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.assigned.keys().chain(self.revoking.keys())
-    }
-
-    /// The epoch in which the member received `partition`; `None` if it does not own the partition.
-    pub(crate) fn owned_since(&self, partition: &TopicPartition) -> Option<i32> {
-        self.assigned.get(partition).or_else(|| self.revoking.get(partition)).copied()
-    }
-
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         const SCHEMA: &str = "ConsumerGroupCurrentMemberAssignmentValue";
         let mut reader = open(bytes, SCHEMA)?;

@@ -8,11 +8,9 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::FormatError;
 use super::reader::Reader;
-use super::writer::Writer;
+use crate::incremental::RecordKey;
 
 /// The part of a group that one record stores. The variants are in the order in which Kafka's coordinator requires
 /// their tombstones.
@@ -55,23 +53,9 @@ impl ConsumerKey {
         reader.finish("key")?;
         Ok(Some((group, key)))
     }
+}
 
-    pub(crate) fn encode(&self, group: &str) -> Bytes {
-        let (kind, name) = self.parts();
-        let mut writer = Writer::new(kind, self.encoded_len(group));
-        writer.string(group);
-        if let Some(name) = name {
-            writer.string(name);
-        }
-        writer.finish()
-    }
-
-    /// The length of the result of [`ConsumerKey::encode`].
-    pub(crate) fn encoded_len(&self, group: &str) -> usize {
-        4 + group.len() + self.parts().1.map_or(0, |name| 2 + name.len())
-    }
-
-    /// The type number, and the string that follows the group id.
+impl RecordKey for ConsumerKey {
     fn parts(&self) -> (i16, Option<&str>) {
         match self {
             Self::Epoch => (3, None),

@@ -33,9 +33,7 @@ mod subscription;
 mod tests;
 mod writer;
 
-pub(crate) use assignment::{
-    CurrentValue, OwnedPartitions, Partitions, Progress, by_topic, decode_target, encode_target, group_by_topic,
-};
+pub(crate) use assignment::{CurrentValue, Partitions, by_topic, decode_target, encode_target, group_by_topic};
 pub(crate) use consumer_key::ConsumerKey;
 pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};
 pub(crate) use embedded::{

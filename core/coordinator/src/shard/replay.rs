@@ -52,7 +52,7 @@ impl GroupShard {
                 let Some((group, part)) = consumer_key else { return Ok(()) };
                 let change = Change::decode(part, value).map_err(fail)?;
                 let value = value.map(Bytes::copy_from_slice);
-                self.apply(&group, value.is_some(), |group| group.apply_consumer(|group| group.apply(change, value)));
+                self.apply(&group, value.is_some(), |group| group.apply_consumer(|group| group.replay(change, value)));
             }
             Key::Offset { group, topic, partition } => {
                 let value = value.map(OffsetValue::decode).transpose().map_err(fail)?;
