@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_pools::Owner;
 use millrace_types::{Principal, TopicId};
 
-use crate::config::{ConsumerTiming, ShareSettings};
+use crate::config::{ConsumerTiming, ShareSettings, StreamsSettings};
 
 /// A topic that was created as a mirror of another cluster's topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +97,11 @@ pub trait Catalog: Debug + Send + Sync {
 
     /// The settings of the share group `group`: `defaults`, changed by the group's own configuration.
     fn share_settings(&self, _group: &str, defaults: ShareSettings) -> ShareSettings {
+        defaults
+    }
+
+    /// The settings of the streams group `group`: `defaults`, changed by the group's own configuration.
+    fn streams_settings(&self, _group: &str, defaults: StreamsSettings) -> StreamsSettings {
         defaults
     }
 }

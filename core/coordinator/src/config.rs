@@ -35,6 +35,21 @@ pub struct GroupConfig {
     pub consumer: ConsumerConfig,
     /// The settings of share groups that have no configuration of their own.
     pub share: ShareSettings,
+    /// The settings of streams groups that have no configuration of their own.
+    pub streams: StreamsSettings,
+}
+
+/// Kafka's `group.streams.*` settings, for streams groups (KIP-1071).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StreamsSettings {
+    /// The timeouts and intervals.
+    pub timing: ConsumerTiming,
+    /// How long an empty group waits for more members before its first assignment.
+    pub initial_delay: Duration,
+    /// The number of standby copies of each task with state.
+    pub standbys: usize,
+    /// The maximum number of members of one group.
+    pub max_size: usize,
 }
 
 /// Kafka's `group.share.*` settings, for share groups (KIP-932).
@@ -99,7 +114,7 @@ pub struct ConsumerConfig {
     pub migration: Migration,
 }
 
-/// The timing of a group that uses the consumer protocol.
+/// The timing of a streams group, or of a group that uses the consumer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConsumerTiming {
     /// The time without a heartbeat after which a member is removed.
@@ -156,6 +171,11 @@ impl Migration {
 impl Default for GroupConfig {
     /// Apache Kafka 4's defaults.
     fn default() -> Self {
+        let timing = ConsumerTiming {
+            session_timeout: Duration::from_secs(45),
+            heartbeat_interval: Duration::from_secs(5),
+            assignment_interval: Duration::from_secs(1),
+        };
         Self {
             min_session_timeout: Duration::from_millis(6_000),
             max_session_timeout: Duration::from_millis(1_800_000),
@@ -167,14 +187,16 @@ impl Default for GroupConfig {
             max_record_bytes: 1_000_000,
             pools: GroupPools::default(),
             consumer: ConsumerConfig {
-                timing: ConsumerTiming {
-                    session_timeout: Duration::from_secs(45),
-                    heartbeat_interval: Duration::from_secs(5),
-                    assignment_interval: Duration::from_secs(1),
-                },
+                timing,
                 max_size: usize::MAX,
                 assignors: vec![Assignor::Uniform, Assignor::Range],
                 migration: Migration::Bidirectional,
+            },
+            streams: StreamsSettings {
+                timing,
+                initial_delay: Duration::from_secs(3),
+                standbys: 0,
+                max_size: usize::MAX,
             },
             share: ShareSettings {
                 session_timeout: Duration::from_secs(45),

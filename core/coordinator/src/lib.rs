@@ -38,12 +38,13 @@ mod response;
 mod shard;
 mod share;
 mod state;
+pub mod streams;
 mod timers;
 pub mod transaction;
 mod work;
 
 pub use catalog::{AdoptedTopic, Catalog};
-pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
+pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings, StreamsSettings};
 pub use deliveries::{CarriedStates, Deliveries};
 pub use import::{HeldImports, Import, ImportResult};
 pub use memory::GroupPools;

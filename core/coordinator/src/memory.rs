@@ -35,6 +35,8 @@ pub(crate) const TOPIC_BYTES: usize = 1_024;
 pub(crate) const OFFSET_ENTRY_BYTES: usize = 128;
 /// The memory of a partition that the coordinator has assigned, beyond its records.
 pub(crate) const ASSIGNED_BYTES: usize = 128;
+/// The same for one copy of a task of a streams group.
+pub(crate) const TASK_BYTES: usize = 256;
 /// The memory for each byte of a member or a staged offset, which is kept decoded, indexed and as a record.
 pub(crate) const COPIES: usize = 3;
 

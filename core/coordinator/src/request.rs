@@ -11,6 +11,7 @@ use millrace_pools::Owner;
 use millrace_types::{LeaderEpoch, Marker, Offset, Principal, Producer, Timestamp, TopicPartition, VerificationToken};
 
 use crate::import::Import;
+use crate::streams::StreamsHeartbeat;
 
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +54,10 @@ pub enum GroupRequest {
     ConsumerHeartbeat(Box<ConsumerHeartbeat>),
     /// `ConsumerGroupDescribe`.
     DescribeConsumerGroups(Vec<Arc<str>>),
+    /// `StreamsGroupHeartbeat`.
+    StreamsHeartbeat(Box<StreamsHeartbeat>),
+    /// `StreamsGroupDescribe`.
+    DescribeStreamsGroups(Vec<Arc<str>>),
     /// A request about share groups.
     Share(share::ShareRequest),
     /// A request that can create a group, with the client that pays if the group's name has no room.

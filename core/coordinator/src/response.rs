@@ -12,6 +12,7 @@ use millrace_types::{ErrorCode, LeaderEpoch, MarkerSpan, Offset, Timestamp, Topi
 use crate::config::Assignor;
 use crate::import::{HeldImports, ImportResult};
 use crate::state::{ConsumerState, GroupState, GroupType};
+use crate::streams::{DescribedStreamsGroup, StreamsHeartbeatResult};
 
 /// The response to a [`GroupRequest`](crate::GroupRequest): the variant of the same name, or [`GroupResponse::Failed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +50,10 @@ pub enum GroupResponse {
     ConsumerHeartbeat(Result<ConsumerHeartbeatResult, Refusal>),
     /// `ConsumerGroupDescribe`: in the order of the request.
     DescribeConsumerGroups(Vec<Result<DescribedConsumerGroup, Refusal>>),
+    /// `StreamsGroupHeartbeat`.
+    StreamsHeartbeat(Result<Box<StreamsHeartbeatResult>, Refusal>),
+    /// `StreamsGroupDescribe`: in the order of the request.
+    DescribeStreamsGroups(Vec<Result<DescribedStreamsGroup, Refusal>>),
     /// The response to a request about share groups.
     Share(share::ShareResponse),
     /// `ListGroups`: in the order of the group ids, with share groups last.

@@ -98,6 +98,8 @@ pub enum GroupType {
     Consumer,
     /// `ShareGroupHeartbeat`, with members that share partitions (KIP-932).
     Share,
+    /// `StreamsGroupHeartbeat`, with the coordinator assigning the tasks of Kafka Streams (KIP-1071).
+    Streams,
 }
 
 impl GroupType {
@@ -108,6 +110,7 @@ impl GroupType {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
             Self::Share => "share",
+            Self::Streams => "streams",
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) enum Timer {
     Join(Arc<str>),
     /// The deadline for a group's members to send `SyncGroup` has passed.
     Sync(Arc<str>),
-    /// In this group of the consumer protocol, the session or the rebalance timeout of a member has expired.
+    /// In this consumer group or streams group, the session or the rebalance timeout of a member has expired.
     Members(Arc<str>),
     /// The next slice of this group's search for the topics that match a pattern is due.
     Patterns(Arc<str>),
@@ -40,6 +40,8 @@ pub(crate) struct Usage {
     pub(crate) member_bytes: usize,
     /// The number of groups that use the consumer protocol.
     pub(crate) consumer_groups: usize,
+    /// The number of streams groups.
+    pub(crate) streams_groups: usize,
     /// Committed offsets.
     pub(crate) offsets: usize,
     /// Bytes of the group's live records in the log.
@@ -58,6 +60,7 @@ impl Usage {
         self.members = self.members - before.members + after.members;
         self.member_bytes = self.member_bytes - before.member_bytes + after.member_bytes;
         self.consumer_groups = self.consumer_groups - before.consumer_groups + after.consumer_groups;
+        self.streams_groups = self.streams_groups - before.streams_groups + after.streams_groups;
         self.offsets = self.offsets - before.offsets + after.offsets;
         self.record_bytes = self.record_bytes - before.record_bytes + after.record_bytes;
         self.staged_bytes = self.staged_bytes - before.staged_bytes + after.staged_bytes;

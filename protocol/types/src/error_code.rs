@@ -255,6 +255,8 @@ pub enum ErrorCode {
     InvalidRegularExpression = 128,
     /// The client must bootstrap again.
     RebootstrapRequired = 129,
+    /// The topology of a streams group is invalid.
+    StreamsInvalidTopology = 130,
     /// The broker has no room for another share session.
     ShareSessionLimitReached = 133,
 }
@@ -388,6 +390,7 @@ const CODES: &[(i16, ErrorCode, &str)] = &[
     (127, ErrorCode::VoterNotFound, "The voter is not part of the voter set."),
     (128, ErrorCode::InvalidRegularExpression, "The regular expression is invalid."),
     (129, ErrorCode::RebootstrapRequired, "The client must bootstrap again."),
+    (130, ErrorCode::StreamsInvalidTopology, "The topology is invalid."),
     (133, ErrorCode::ShareSessionLimitReached, "The broker has no room for another share session."),
 ];
 

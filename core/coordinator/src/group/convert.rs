@@ -18,6 +18,7 @@ use crate::consumer::{CONSUMER, ConsumerGroup, may_describe_classic, member_of, 
 use crate::record::{ConsumerMember, GroupValue, group_key};
 use crate::request::ConsumerHeartbeat;
 use crate::response::{ConsumerHeartbeatResult, Refusal};
+use crate::streams::StreamsGroup;
 
 impl Group {
     /// The members and assignments, if the group uses the consumer protocol.
@@ -25,9 +26,16 @@ impl Group {
         self.consumer.as_deref()
     }
 
-    /// Whether the group has members under either protocol.
+    /// Whether the group has members under any protocol.
     pub(crate) fn has_members(&self) -> bool {
-        !self.members.is_empty() || self.consumer().is_some_and(ConsumerGroup::has_members)
+        !self.members.is_empty()
+            || self.consumer().is_some_and(ConsumerGroup::has_members)
+            || self.streams().is_some_and(StreamsGroup::has_members)
+    }
+
+    /// Whether the coordinator computes the group's assignment, so that the members have epochs of their own.
+    pub(crate) const fn has_member_epochs(&self) -> bool {
+        self.consumer.is_some() || self.streams.is_some()
     }
 
     /// Calls `act` if the group uses the consumer protocol. If only classic members remain afterwards, the group
@@ -55,12 +63,16 @@ impl Group {
 
     /// Starts the sessions of the members that were restored from the log.
     pub(crate) fn loaded(&mut self, work: &mut GroupContext<'_>) {
-        if self.consumer.is_some() && self.persisted.is_some() {
-            // Only a log that has lost records has both kinds. The classic members then join again.
+        // Only a log that has lost records has several kinds. The members of the dropped kind then join again.
+        if self.streams.is_some() {
+            self.end_consumer(work);
+        }
+        if self.has_member_epochs() && self.persisted.is_some() {
             self.end_classic(work);
         }
         self.begin_sessions(work.config.max_group_size, work);
         self.with_consumer(work, ConsumerGroup::loaded);
+        self.with_streams(work, StreamsGroup::loaded);
     }
 
     /// Answers a `ConsumerGroupHeartbeat`. A joining member converts a classic group.
@@ -69,6 +81,10 @@ impl Group {
         request: &ConsumerHeartbeat,
         work: &mut GroupContext<'_>,
     ) -> Result<ConsumerHeartbeatResult, Refusal> {
+        if self.streams.is_some() {
+            let text = format!("Group {} is not a consumer group.", self.id);
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, &text));
+        }
         if self.consumer.is_none() && request.epoch == 0 {
             // A member that will be refused must not convert the group.
             let member = member_of(request, ConsumerMember::default());

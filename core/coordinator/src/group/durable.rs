@@ -55,6 +55,7 @@ impl Group {
             }
         }
         self.end_consumer(work);
+        self.end_streams(work);
         if self.persisted.is_some() {
             self.set_persisted(None);
             work.append(group_key(&self.id), None);
@@ -101,6 +102,7 @@ impl Group {
         self.staged = old.staged;
         self.persisted = old.persisted;
         self.consumer = old.consumer;
+        self.streams = old.streams;
         self.usage = old.usage;
         self.usage.members = 0;
         self.usage.member_bytes = 0;

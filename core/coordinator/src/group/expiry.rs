@@ -8,6 +8,7 @@ use super::{Group, GroupContext};
 use crate::consumer::ConsumerGroup;
 use crate::record::{OffsetMark, OffsetValue};
 use crate::state::GroupState;
+use crate::streams::StreamsGroup;
 
 impl Group {
     /// Deletes the offsets that have expired by `now`, and the group if it has neither members nor offsets left.
@@ -22,6 +23,7 @@ impl Group {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {
             _ if self.consumer.is_some() => self.consumer().and_then(ConsumerGroup::empty_since),
+            _ if self.streams.is_some() => self.streams().and_then(StreamsGroup::empty_since),
             (Some(_), GroupState::Empty) => self.state_since,
             (Some(_), GroupState::Stable) if self.is_consumer() => None,
             (None, _) => None,
@@ -49,7 +51,10 @@ impl Group {
         if self.state != GroupState::Empty || self.has_members() || !self.pending.is_empty() || self.has_staged() {
             return None;
         }
-        let mut last = self.consumer().map_or(self.state_since, ConsumerGroup::empty_since);
+        let mut last = match self.streams() {
+            Some(streams) => streams.empty_since(),
+            None => self.consumer().map_or(self.state_since, ConsumerGroup::empty_since),
+        };
         for value in self.offsets.values().flat_map(|partitions| partitions.values()) {
             if matches!(value.mark, Some(OffsetMark::Imported(_))) {
                 return None;

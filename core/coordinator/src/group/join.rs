@@ -16,10 +16,14 @@ use crate::record::{ClassicSubscription, decode_assignment};
 use crate::request::JoinGroup;
 use crate::response::GroupResponse;
 use crate::state::GroupState;
+use crate::streams::StreamsGroup;
 
 impl Group {
     /// Handles a `JoinGroup`. The caller has already checked the session timeout and the limits on members and memory.
     pub(crate) fn join(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut GroupContext<'_>) {
+        if self.streams().is_some_and(StreamsGroup::has_members) {
+            return work.reply(token, refuse_join(request.member_id.clone(), ErrorCode::InconsistentGroupProtocol));
+        }
         if self.consumer().is_some_and(ConsumerGroup::has_members) {
             let protocols = super::member::own_protocols(&request.protocols);
             match self.with_consumer(work, |consumer, work| consumer.classic_join(ids, request, protocols, work)) {
@@ -32,6 +36,7 @@ impl Group {
         if request.member_id.is_empty() && self.supports(&request.protocol_type, &request.protocols) {
             // A group without members takes the protocol of the next member that joins.
             self.end_consumer(work);
+            self.end_streams(work);
         }
         let refusal = if !self.has_capacity_for(&request.member_id, work) {
             self.remove_surplus(&request.member_id, work);

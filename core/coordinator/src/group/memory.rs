@@ -33,6 +33,11 @@ impl Group {
             stored += GROUP_BYTES;
             members += consumer.assigned_memory();
         }
+        if let Some(streams) = &mut self.streams {
+            streams.shrink();
+            stored += GROUP_BYTES + streams.topology_memory();
+            members += streams.assigned_memory();
+        }
         charges.stored.set(stored);
         charges.members.set(members);
         self.charges = Some(charges);

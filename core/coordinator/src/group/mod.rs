@@ -4,6 +4,7 @@
 //! - `join`, `sync`, `leave`, `heartbeat`, `commit` and `offsets` answer requests.
 //! - `durable` writes and reads the group's records.
 //! - `convert` switches between the classic protocol and the consumer protocol (KIP-848).
+//! - `streams` switches between the classic protocol and that of streams groups (KIP-1071).
 
 mod commit;
 mod convert;
@@ -20,6 +21,7 @@ mod offsets;
 mod rebalance;
 mod replaced;
 mod staged;
+mod streams;
 mod sync;
 mod view;
 
@@ -41,6 +43,7 @@ use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::memory::Charges;
 use crate::record::OffsetValue;
 use crate::state::GroupState;
+use crate::streams::StreamsGroup;
 
 /// A consumer group.
 ///
@@ -78,6 +81,8 @@ pub(crate) struct Group {
     /// Set while the group uses the consumer protocol. The fields of the classic protocol are then those of an empty
     /// group without a metadata record.
     consumer: Option<Box<ConsumerGroup>>,
+    /// Set while the group is a streams group. The classic fields are then empty too, and `consumer` is `None`.
+    streams: Option<Box<StreamsGroup>>,
     /// Whether the members were restored from a record that was written before their rebalance.
     is_unassigned: bool,
     usage: Usage,
@@ -117,6 +122,7 @@ impl Group {
             staged: BTreeMap::new(),
             persisted: None,
             consumer: None,
+            streams: None,
             is_unassigned: false,
             usage: Usage::default(),
             charges: None,
@@ -130,6 +136,7 @@ impl Group {
     pub(crate) fn usage(&self) -> Usage {
         let mut usage = self.usage;
         usage.change(Usage::default(), self.consumer().map(ConsumerGroup::usage).unwrap_or_default());
+        usage.change(Usage::default(), self.streams().map(StreamsGroup::usage).unwrap_or_default());
         usage
     }
 
@@ -141,5 +148,6 @@ impl Group {
             && self.staged.is_empty()
             && self.persisted.is_none()
             && !self.consumer().is_some_and(ConsumerGroup::is_stored)
+            && !self.streams().is_some_and(StreamsGroup::is_stored)
     }
 }

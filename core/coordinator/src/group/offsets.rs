@@ -112,6 +112,9 @@ impl Group {
         if let Some(consumer) = self.consumer() {
             return Some(consumer.subscribed_among(topics));
         }
+        if let Some(streams) = self.streams() {
+            return Some(streams.subscribed_among(topics));
+        }
         if !self.is_consumer() {
             return None;
         }

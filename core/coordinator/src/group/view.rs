@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{CONSUMER, Group};
 use crate::response::{DescribedGroup, DescribedMember, ListedGroup};
 use crate::state::{GroupState, GroupType};
+use crate::streams::STREAMS;
 
 impl Group {
     /// The group's entry in a `DescribeGroups` response. Member metadata and assignments are included only while the
@@ -46,9 +47,10 @@ impl Group {
 
     /// The group's entry in a `ListGroups` response.
     pub(crate) fn list(&self) -> ListedGroup {
-        let (group_type, protocol_type, state) = match self.consumer() {
-            Some(consumer) => (GroupType::Consumer, CONSUMER.into(), consumer.state().name()),
-            None => (GroupType::Classic, self.protocol_type.clone().unwrap_or_default(), self.state.name()),
+        let (group_type, protocol_type, state) = match (self.consumer(), self.streams()) {
+            (_, Some(streams)) => (GroupType::Streams, STREAMS.into(), streams.state().name()),
+            (Some(consumer), None) => (GroupType::Consumer, CONSUMER.into(), consumer.state().name()),
+            (None, None) => (GroupType::Classic, self.protocol_type.clone().unwrap_or_default(), self.state.name()),
         };
         ListedGroup { group: self.id.clone(), group_type, protocol_type, state, idle_since: self.idle_since() }
     }

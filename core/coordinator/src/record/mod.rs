@@ -8,9 +8,9 @@
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
 //! key 10, 11, 1000, 1001, 1003  share groups (KIP-932)               see `share/record.rs`
+//! key 17, 19..23  streams groups (KIP-1071)                          see `streams/record.rs`
 //! key 1002  topic: string                                            see `shard/topic_ids.rs`
 //! key 1004  the import floor                                         see `shard/import.rs`
-//! others    streams groups                                           skipped
 //! ```
 //!
 //! Key types 1 and 2 are written with values of version 3. An offset with its own expiry time is written as version 1,

@@ -47,7 +47,9 @@ impl GroupShard {
     /// come later in the log than the offset of an open transaction, and so win over it.
     #[must_use]
     pub fn allows_checkpoint(&self) -> bool {
-        self.transactions.is_unused() && self.consumer_groups() == 0 && self.share_groups() == 0
+        // The other kinds of group need a finalized upgrade, after which compaction replaces the checkpoints.
+        let has_only_classic = self.consumer_groups() + self.usage.streams_groups + self.share_groups() == 0;
+        self.transactions.is_unused() && has_only_classic
     }
 
     /// Appends the next piece of a checkpoint to `records`, starting after `cursor`. Returns the cursor for the next

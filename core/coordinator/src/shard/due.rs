@@ -10,6 +10,7 @@ use crate::consumer::ConsumerGroup;
 use crate::group::{Group, Timer};
 use crate::outcome::Outcome;
 use crate::share::ShareGroups;
+use crate::streams::StreamsGroup;
 
 /// The maximum number of groups that one call searches for expired offsets, so that other work is not delayed.
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
@@ -52,7 +53,8 @@ impl GroupShard {
                 }
                 Timer::Members(group) => {
                     self.with_group(now, &group, out, |group, work| {
-                        group.with_consumer(work, ConsumerGroup::expire_members)
+                        group.with_consumer(work, ConsumerGroup::expire_members);
+                        group.with_streams(work, StreamsGroup::expire_members);
                     });
                 }
                 Timer::Patterns(group) => {

@@ -113,15 +113,20 @@ impl GroupShard {
         self.check_growth(&self.config.pools.stored, id, 2 * (GROUP_BYTES + id.len()))
     }
 
+    /// Checks that there is room for the new streams group `id` with a topology of `bytes`, which stays too.
+    pub(super) fn check_topology(&self, id: &str, bytes: usize) -> Result<(), Full> {
+        self.check_growth(&self.config.pools.stored, id, 2 * (GROUP_BYTES + id.len()) + bytes)
+    }
+
     /// Checks that the request names no share group and no topic of an unfinished undo, and that its offsets fit.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         if self.refuses_consumers(&request.group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
-        // A fenced member of the consumer protocol keeps its id. It would repeat the commit in its new epoch.
+        // A fenced member with an epoch of its own keeps its id. It would repeat the commit in its new epoch.
         if request.topics.iter().any(|topic| self.catalog.replaced_topics().contains(&topic.name))
             && !request.member_id.is_empty()
-            && self.groups.get(&request.group).and_then(Group::consumer).is_some()
+            && self.groups.get(&request.group).is_some_and(Group::has_member_epochs)
         {
             return Err(ErrorCode::UnknownMemberId);
         }
@@ -185,8 +190,9 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::DeleteGroups(_)
         | GroupRequest::Describe(_)
         | GroupRequest::DescribeConsumerGroups(_)
+        | GroupRequest::DescribeStreamsGroups(_)
         | GroupRequest::List { .. } => true,
         // Their handlers check these requests, because their responses can carry an error message.
-        GroupRequest::ConsumerHeartbeat(_) | GroupRequest::Share(_) => true,
+        GroupRequest::ConsumerHeartbeat(_) | GroupRequest::StreamsHeartbeat(_) | GroupRequest::Share(_) => true,
     }
 }

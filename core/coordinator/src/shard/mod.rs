@@ -11,6 +11,7 @@ mod replaced;
 mod replay;
 mod requests;
 mod share;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod topic_ids;
@@ -128,7 +129,7 @@ impl GroupShard {
         let group = self.groups.get_mut(id)?;
         let before = group.usage();
         let first = out.records.len();
-        let was_consumer = group.consumer().is_some();
+        let had_member_epochs = group.has_member_epochs();
         let config = &self.config;
         let catalog = &*self.catalog;
         let charges = config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
@@ -137,7 +138,7 @@ impl GroupShard {
         let timers = &mut self.timers;
         let result = act(group, &mut GroupContext { now, config, catalog, account, allowance, timers, out });
         group.charge(charges);
-        if (was_consumer || group.consumer().is_some()) && out.records.len() > first + 1 {
+        if (had_member_epochs || group.has_member_epochs()) && out.records.len() > first + 1 {
             out.atomic.push(first..out.records.len());
         }
         self.usage.change(before, group.usage());

@@ -25,6 +25,8 @@
 //!   to be fenced.
 //! - A KIP-848 member's commit for the topic gets UNKNOWN_MEMBER_ID. A fenced member keeps its id when it joins again.
 //!   After a retriable error it would repeat the commit in its new epoch, with an offset of the replaced topic.
+//! - The members of a streams group are fenced and kept out like classic members, if the topology reads the topic.
+//!   Their commits are refused like those of KIP-848.
 //!
 //! The broker that runs the undo polls each coordinator until no member remains to be fenced. After 20 s it tells the
 //! coordinators to remove the members that have stayed silent.
@@ -45,6 +47,7 @@ impl GroupShard {
         let (id, member) = match request {
             GroupRequest::Heartbeat(request) => (&request.group, &request.member_id),
             GroupRequest::ConsumerHeartbeat(request) if request.epoch >= 0 => (&request.group, &request.member_id),
+            GroupRequest::StreamsHeartbeat(request) if request.epoch >= 0 => (&request.group, &request.member_id),
             _ => return,
         };
         if self.groups.get(id).is_some_and(|group| group.is_stale(member, &*self.catalog)) {

@@ -8,6 +8,7 @@ use crate::consumer::Change;
 use crate::group::Group;
 use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
 use crate::share::ShareKey;
+use crate::streams::{self, StreamsKey};
 
 use super::{GroupShard, import, topic_ids};
 
@@ -30,13 +31,14 @@ pub enum ReplayError {
 }
 
 impl GroupShard {
-    /// Applies a record of the log. Records of streams groups are skipped.
+    /// Applies a record of the log. Records of unknown types are skipped.
     ///
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         let consumer_key = ConsumerKey::decode(key).map_err(ReplayError::Key)?;
         let share_key = ShareKey::decode(key).map_err(ReplayError::Key)?;
+        let streams_key = StreamsKey::decode(key).map_err(ReplayError::Key)?;
         let topic = topic_ids::decode_key(key).map_err(ReplayError::Key)?;
         let key = Key::decode(key).map_err(ReplayError::Key)?;
         let fail = |source| ReplayError::Value { key: key.clone(), source };
@@ -48,6 +50,12 @@ impl GroupShard {
                 }
                 if let Some((group, part)) = share_key {
                     return self.shares.replay(&group, part, value).map_err(fail);
+                }
+                if let Some((group, part)) = streams_key {
+                    let change = streams::Change::decode(part, value).map_err(fail)?;
+                    let value = value.map(Bytes::copy_from_slice);
+                    self.apply(&group, value.is_some(), |group| group.apply_streams(|it| it.replay(change, value)));
+                    return Ok(());
                 }
                 let Some((group, part)) = consumer_key else { return Ok(()) };
                 let change = Change::decode(part, value).map_err(fail)?;

@@ -73,6 +73,12 @@ impl GroupShard {
             GroupRequest::ConsumerHeartbeat(request) => {
                 GroupResponse::ConsumerHeartbeat(self.consumer_heartbeat(now, *request, out))
             }
+            GroupRequest::StreamsHeartbeat(request) => {
+                GroupResponse::StreamsHeartbeat(self.streams_heartbeat(now, &request, out).map(Box::new))
+            }
+            GroupRequest::DescribeStreamsGroups(groups) => {
+                GroupResponse::DescribeStreamsGroups(groups.iter().map(|id| self.describe_streams_group(id)).collect())
+            }
             GroupRequest::DescribeConsumerGroups(groups) => GroupResponse::DescribeConsumerGroups(
                 groups.iter().map(|id| self.describe_consumer_group(id)).collect(),
             ),
@@ -170,9 +176,10 @@ impl GroupShard {
     /// management, may create the group.
     pub(super) fn validate_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         match self.groups.get(&request.group) {
-            Some(group) => match group.consumer() {
-                Some(consumer) => consumer.validate_commit(request, &*self.catalog),
-                None => group.validate_commit(request),
+            Some(group) => match (group.consumer(), group.streams()) {
+                (_, Some(streams)) => streams.validate_commit(request),
+                (Some(consumer), None) => consumer.validate_commit(request, &*self.catalog),
+                (None, None) => group.validate_commit(request),
             },
             None if request.generation < 0 => Ok(()),
             None if request.knows_missing_group => Err(ErrorCode::GroupIdNotFound),
@@ -198,6 +205,9 @@ impl GroupShard {
         };
         if let Some((consumer, (member_id, epoch))) = group.consumer().zip(request.member.as_ref()) {
             consumer.validate_fetch(member_id, *epoch)?;
+        }
+        if let Some((streams, (member_id, epoch))) = group.streams().zip(request.member.as_ref()) {
+            streams.validate_fetch(member_id, *epoch)?;
         }
         let mut topics = group.fetch(request.topics.as_deref());
         if request.require_stable {
@@ -270,9 +280,10 @@ impl GroupShard {
 
     fn describe(&self, id: Arc<str>) -> crate::response::DescribedGroup {
         match self.groups.get(&id) {
-            Some(group) => match group.consumer() {
-                Some(consumer) => consumer.describe_as_classic(&self.config.consumer, &*self.catalog),
-                None => group.describe(),
+            Some(group) => match (group.consumer(), group.streams()) {
+                (_, Some(streams)) => streams.describe_as_classic(&*self.catalog),
+                (Some(consumer), None) => consumer.describe_as_classic(&self.config.consumer, &*self.catalog),
+                (None, None) => group.describe(),
             },
             None => self.shares.describe_as_classic(&id, &*self.catalog).unwrap_or_else(|| Group::describe_missing(id)),
         }

@@ -100,7 +100,11 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
         GroupResponse::Import(imported) => format!("{imported:?}"),
         GroupResponse::ListImports(held) => format!("{held:?}"),
         GroupResponse::MarkerWritten(_) => "marker written".to_owned(),
-        GroupResponse::Share(_) | GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => {
+        GroupResponse::Share(_)
+        | GroupResponse::StreamsHeartbeat(_)
+        | GroupResponse::DescribeStreamsGroups(_)
+        | GroupResponse::ConsumerHeartbeat(_)
+        | GroupResponse::DescribeConsumerGroups(_) => {
             format!("{response:?}")
         }
         GroupResponse::Failed(error) => format!("failed {error:?}"),
