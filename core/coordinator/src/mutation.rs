@@ -16,15 +16,15 @@ pub enum Mutation {
     CommitByFormerOwner,
     /// Groups A7: a second process takes over the instance id of a static member that has not left.
     ReplaceLiveStaticMember,
-    /// Streams G2: a member gets an active task that another member has not given up yet.
+    /// Streams A11: a member gets an active task that another member has not given up yet.
     GiveUnreleasedTask,
-    /// Streams G3: a member gets a task that another thread of its process has not given up yet.
+    /// Streams A12: a member gets a task that another thread of its process has not given up yet.
     TwoCopiesInProcess,
-    /// Streams G4: a commit with an earlier epoch is refused, although the member has kept the task.
+    /// Streams A13: a commit with an earlier epoch is refused, although the member has kept the task.
     CommitOnlyInOwnEpoch,
-    /// Streams G5: a new coordinator shows a running group as not ready.
+    /// Streams A14: a new coordinator shows a running group as not ready.
     ForgetValidation,
-    /// Streams G7: a classic group with members becomes a streams group.
+    /// Streams A16: a classic group with members becomes a streams group.
     ConvertGroupWithMembers,
     /// A new topic gets the offsets of an earlier one of its name, whose deletion the coordinator has missed.
     KeepOffsetsOfReplacedTopic,

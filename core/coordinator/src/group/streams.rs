@@ -1,7 +1,7 @@
 //! Makes a group a streams group (KIP-1071), and ends it as one. The committed offsets belong to the group under each
 //! protocol.
 //!
-//! A group changes between the classic and the streams protocol only while it has no members (streams G7). Tasks and
+//! A group changes between the classic and the streams protocol only while it has no members (streams A16). Tasks and
 //! partitions are different things, so no rule could keep members of both kinds from reading one partition.
 
 use millrace_mutation::mutation;

@@ -3,7 +3,7 @@
 //! - Each task has one active copy. The numbers of active tasks of two members differ by at most one, and the members
 //!   with one more are spread over the processes.
 //! - A task stays with its member if that has room. Otherwise it prefers a member that has its standby copy.
-//! - The threads of a process share one state directory, so a process gets at most one copy of a task (streams G3).
+//! - The threads of a process share one state directory, so a process gets at most one copy of a task (streams A12).
 //!   With too few processes, a task has fewer standby copies than configured.
 
 use std::cmp::Ordering;

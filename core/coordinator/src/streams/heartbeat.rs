@@ -17,10 +17,7 @@ use crate::work::GroupContext;
 const MAX_TAGS: usize = 32;
 
 /// Checks the parts of a request that depend neither on the group nor on the cluster's topics.
-///
-/// # Errors
-/// `INVALID_REQUEST` or `STREAMS_INVALID_TOPOLOGY`, with the reason.
-pub fn check_heartbeat(request: &StreamsHeartbeat) -> Result<(), Refusal> {
+pub(crate) fn check_heartbeat(request: &StreamsHeartbeat) -> Result<(), Refusal> {
     let is_empty = |text: &Option<Arc<str>>| text.as_deref() == Some("");
     let is_joining = request.epoch == 0;
     let required = [&request.group, &request.member_id, &request.client_id, &request.client_host];

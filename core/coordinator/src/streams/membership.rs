@@ -56,7 +56,7 @@ impl StreamsGroup {
         Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text))
     }
 
-    /// Checks the topology of a joining member (streams G1). A member with an older one may join, and is told so.
+    /// Checks the topology of a joining member (streams A10). A member with an older one may join, and is told so.
     fn check_topology(&self, request: &StreamsHeartbeat, work: &GroupContext<'_>) -> Result<(), Refusal> {
         let Some(sent) = &request.topology else { return Ok(()) };
         match &self.topology {
@@ -137,7 +137,7 @@ impl StreamsGroup {
         Ok(())
     }
 
-    /// Remembers the first member that asks all members to shut down (streams G6).
+    /// Remembers the first member that asks all members to shut down (streams A15).
     pub(super) fn note_shutdown(&mut self, request: &StreamsHeartbeat) {
         if request.shuts_down && self.shutdown_by.is_none() {
             tracing::info!(group = &*self.id, member = &*request.member_id, "a member shuts its application down");

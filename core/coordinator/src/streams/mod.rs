@@ -26,7 +26,7 @@ use std::sync::Arc;
 use millrace_types::Instant;
 
 pub(crate) use changes::Change;
-pub use heartbeat::check_heartbeat;
+pub(crate) use heartbeat::check_heartbeat;
 pub use messages::{
     DescribedStreamsGroup, DescribedStreamsMember, Endpoint, EndpointPartitions, Role, Status, StatusCode,
     StreamsHeartbeat, StreamsHeartbeatResult, StreamsMember, StreamsState, Task,

@@ -32,7 +32,7 @@ impl StreamsGroup {
     }
 
     /// Whether the member has run the task of each partition as its active owner since the request's epoch (streams
-    /// G4). A producer commits with the epoch that its consumer had a moment ago, so each rebalance would otherwise
+    /// A13). A producer commits with the epoch that its consumer had a moment ago, so each rebalance would otherwise
     /// abort the transactions of all members.
     #[mutation(CommitOnlyInOwnEpoch => false)]
     fn has_kept_tasks(&self, current: &Current<Task>, request: &CommitOffsets) -> bool {

@@ -38,13 +38,13 @@ impl StreamsGroup {
         has_changed
     }
 
-    /// Whether `task` is active, and another member runs it or still has to give it up (streams G2).
+    /// Whether `task` is active, and another member runs it or still has to give it up (streams A11).
     #[mutation(GiveUnreleasedTask => false)]
     fn has_other_owner(&self, id: &str, task: &Task) -> bool {
         task.role == Role::Active && self.holders_of(task.clone()).any(|holder| **holder != *id)
     }
 
-    /// Whether another thread of the member's process has `task` in any role (streams G3). That thread holds the lock
+    /// Whether another thread of the member's process has `task` in any role (streams A12). That thread holds the lock
     /// of the task's state directory.
     #[mutation(TwoCopiesInProcess => false)]
     fn runs_in_process(&self, id: &str, task: &Task) -> bool {

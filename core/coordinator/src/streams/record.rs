@@ -76,7 +76,7 @@ pub(crate) struct GroupEpoch {
     pub(super) epoch: i32,
     /// The hash of the topology's topics.
     pub(super) topics_hash: i64,
-    /// The epoch of the topology, if all its topics exist and fit (streams G5).
+    /// The epoch of the topology, if all its topics exist and fit (streams A14).
     pub(super) validated: Option<i32>,
     /// The number of standby copies of a task with state.
     pub(super) standbys: usize,

@@ -53,7 +53,7 @@ impl StreamsGroup {
     }
 
     /// Whether all topics of the topology existed and fitted at the last heartbeat. The answer comes from a record,
-    /// because a new coordinator has no layout before the next heartbeat (streams G5).
+    /// because a new coordinator has no layout before the next heartbeat (streams A14).
     #[mutation(ForgetValidation => self.layout.as_ref().is_some_and(|layout| layout.problem.is_none()))]
     pub(super) fn is_validated(&self) -> bool {
         self.topology.as_ref().is_some_and(|topology| self.epoch.validated == Some(topology.epoch))
