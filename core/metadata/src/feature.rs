@@ -136,6 +136,9 @@ features! {
     SchemaIdRanges = 4,
     /// Another broker takes over the work of an executor whose clock is wrong.
     ClockVerdicts = 4,
+
+    /// Streams groups (KIP-1071).
+    StreamsGroups = 5,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
+use millrace_coordinator::{
+    Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings, StreamsSettings,
+};
 use millrace_metadata::Image;
 use millrace_metadata::config::*;
 use millrace_types::{BrokerId, Incarnation};
@@ -71,6 +73,8 @@ pub struct Settings {
     pub group: GroupSettings,
     /// Settings of groups that use the consumer protocol (`group.consumer.*`).
     pub consumer_group: ConsumerConfig,
+    /// The settings of streams groups (`group.streams.*`).
+    pub streams_group: StreamsSettings,
     /// Settings of share groups (`group.share.*`).
     pub share_group: ShareSettings,
     /// The maximum number of share sessions (`group.share.max.share.sessions`).
@@ -158,6 +162,20 @@ fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
     }
 }
 
+fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
+    let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
+    StreamsSettings {
+        timing: ConsumerTiming {
+            session_timeout: millis(GROUP_STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval: millis(GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval: millis(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+        },
+        initial_delay: millis(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+        standbys: usize::try_from(config.get(GROUP_STREAMS_NUM_STANDBY_REPLICAS)).unwrap_or(0),
+        max_size: usize::try_from(config.get(GROUP_STREAMS_MAX_SIZE)).unwrap_or(0),
+    }
+}
+
 fn share_settings(config: &BrokerConfig) -> ShareSettings {
     let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
     ShareSettings {
@@ -225,6 +243,7 @@ impl Settings {
                 max_size: size(GROUP_MAX_SIZE),
             },
             consumer_group: consumer_config(config),
+            streams_group: streams_settings(config),
             share_group: share_settings(config),
             max_share_sessions: size(GROUP_SHARE_MAX_SHARE_SESSIONS),
             is_max_share_sessions_set: config.configured(GROUP_SHARE_MAX_SHARE_SESSIONS).is_some(),

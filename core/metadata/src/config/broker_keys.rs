@@ -165,6 +165,32 @@ keys! {
     GROUP_STATE_TOTAL_BYTES: Option<i64> = key("group.state.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
         "Memory for the groups that the broker coordinates: up to an eighth for configurations, and the rest in halves \
          for offsets and for members. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
+    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.assignment.interval.ms", int(0, 1_000),
+        "The shortest time between two assignments of a streams group.").unit(Unit::Millis);
+    GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.heartbeat.interval.ms", int(1, 5_000),
+        "The time between heartbeats in a streams group. It is shorter during a rebalance.").unit(Unit::Millis);
+    GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS: i64 = key("group.streams.initial.rebalance.delay.ms", int(0, 3_000),
+        "How long the first assignment of a streams group waits for more members.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.max.assignment.interval.ms", int(0, 15_000),
+        "The highest streams.assignment.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.max.heartbeat.interval.ms", int(1, 15_000),
+        "The highest streams.heartbeat.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: i64 = key("group.streams.max.session.timeout.ms", int(1, 60_000),
+        "The highest streams.session.timeout.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_SIZE: i64 = key("group.streams.max.size", int(1, INT),
+        "The most members of one streams group.");
+    GROUP_STREAMS_MAX_STANDBY_REPLICAS: i64 = key("group.streams.max.standby.replicas", int(0, 2),
+        "The highest streams.num.standby.replicas that a group may be given.");
+    GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.min.assignment.interval.ms", int(0, 0),
+        "The lowest streams.assignment.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.min.heartbeat.interval.ms", int(1, 5_000),
+        "The lowest streams.heartbeat.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: i64 = key("group.streams.min.session.timeout.ms", int(1, 45_000),
+        "The lowest streams.session.timeout.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_NUM_STANDBY_REPLICAS: i64 = key("group.streams.num.standby.replicas", int(0, 0),
+        "The number of standby copies of each task with state in a streams group.");
+    GROUP_STREAMS_SESSION_TIMEOUT_MS: i64 = key("group.streams.session.timeout.ms", int(1, 45_000),
+        "The time without a heartbeat after which a member of a streams group is removed.").unit(Unit::Millis);
     INITIAL_TOPICS: Option<String> = key("initial.topics", Kind::Text(None, Valid::Any),
         "Topics that each start creates if they are missing, before the broker is ready: NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY between commas, as in orders:4,prices:2:1:compact. Only the name is required. An existing topic is never changed.");
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 = key("leader.imbalance.check.interval.seconds",

@@ -1,8 +1,7 @@
 //! Per-group configuration keys (KIP-848, KIP-932, KIP-1071).
 //!
 //! The `consumer.*` keys apply to groups with the consumer protocol. In a classic group, the members choose the
-//! timeouts, as in Kafka. The `share.*` keys apply to share groups. The `streams.*` keys are only stored, because
-//! streams groups are not supported.
+//! timeouts, as in Kafka. The `share.*` keys apply to share groups, and the `streams.*` keys to streams groups.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +9,6 @@ use super::broker_keys::*;
 use super::key::{ConfigError, Key, Kind, Scope, Synonym, Unit, Valid, range};
 use super::layers::Layers;
 use super::typed::{BrokerKey, GroupKey, keys, of};
-
-const STREAMS: &str = "Only stored, since Millrace has no streams groups.";
 
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
@@ -34,8 +31,6 @@ const fn of_kafka(name: &'static str) -> Synonym {
 
 const INT: i64 = i32::MAX as i64;
 const ASSIGNMENT: [i64; 3] = [1_000, 0, 15_000];
-const HEARTBEAT: [i64; 3] = [5_000, 5_000, 15_000];
-const SESSION: [i64; 3] = [45_000, 45_000, 60_000];
 
 keys! {
     /// Every key of a group, sorted by name.
@@ -101,20 +96,20 @@ keys! {
     SHARE_WORKER_MAX_LOCK_MS: i64 = millis("share.worker.max.lock.ms", [21_600_000, 1_000, INT], &[],
         "How long the heartbeats of a queue's worker keep the lock of a job at most.");
     STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = millis("streams.assignment.interval.ms",
-        ASSIGNMENT, &[of_kafka("group.streams.assignment.interval.ms")],
-        STREAMS);
+        [1_000, 0, INT], &[of(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS)],
+        "Shortest time between two assignments of a streams group.");
     STREAMS_HEARTBEAT_INTERVAL_MS: i64 = millis("streams.heartbeat.interval.ms",
-        HEARTBEAT, &[of_kafka("group.streams.heartbeat.interval.ms")],
-        STREAMS);
+        [5_000, 1, INT], &[of(GROUP_STREAMS_HEARTBEAT_INTERVAL_MS)],
+        "Interval at which members of a streams group send heartbeats.");
     STREAMS_INITIAL_REBALANCE_DELAY_MS: i64 = millis("streams.initial.rebalance.delay.ms",
-        [3_000, 0, INT], &[of_kafka("group.streams.initial.rebalance.delay.ms")],
-        STREAMS);
+        [3_000, 0, INT], &[of(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS)],
+        "How long the first assignment of a streams group waits for more members.");
     STREAMS_NUM_STANDBY_REPLICAS: i64 = count("streams.num.standby.replicas",
-        [0, 0, 2], &[of_kafka("group.streams.num.standby.replicas")],
-        STREAMS);
+        [0, 0, INT], &[of(GROUP_STREAMS_NUM_STANDBY_REPLICAS)],
+        "Number of standby copies of each task with state in a streams group.");
     STREAMS_SESSION_TIMEOUT_MS: i64 = millis("streams.session.timeout.ms",
-        SESSION, &[of_kafka("group.streams.session.timeout.ms")],
-        STREAMS);
+        [45_000, 1, INT], &[of(GROUP_STREAMS_SESSION_TIMEOUT_MS)],
+        "Time without a heartbeat after which a member is removed from a streams group.");
 }
 
 /// Looks up a group configuration key by name.
@@ -141,7 +136,7 @@ pub(crate) fn check_queue_limits(
     check_group_limits(&bounded, layers)
 }
 
-/// Checks the `consumer.*` and `share.*` keys in `overrides` against the broker's limits for them. Also checks that
+/// Checks the keys in `overrides` against the broker's limits for them. Also checks that
 /// heartbeats are more frequent than the session timeout.
 pub(crate) fn check_group_limits(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Result<(), ConfigError> {
     let effective = |key: GroupKey<i64>, lowest: BrokerKey<i64>, highest: BrokerKey<i64>| {
@@ -165,6 +160,29 @@ pub(crate) fn check_group_limits(overrides: &BTreeMap<String, String>, layers: &
         CONSUMER_ASSIGNMENT_INTERVAL_MS,
         GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
         GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+    )?;
+    effective(
+        STREAMS_ASSIGNMENT_INTERVAL_MS,
+        GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
+        GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
+    )?;
+    let max_standbys = layers.get(GROUP_STREAMS_MAX_STANDBY_REPLICAS);
+    if STREAMS_NUM_STANDBY_REPLICAS.set_in(overrides).is_some_and(|standbys| standbys > max_standbys) {
+        return Err(ConfigError::Conflict(format!(
+            "{STREAMS_NUM_STANDBY_REPLICAS} must be at most {max_standbys} ({GROUP_STREAMS_MAX_STANDBY_REPLICAS})"
+        )));
+    }
+    check_order(
+        effective(
+            STREAMS_HEARTBEAT_INTERVAL_MS,
+            GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS,
+            GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
+        )?,
+        effective(
+            STREAMS_SESSION_TIMEOUT_MS,
+            GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS,
+            GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
+        )?,
     )?;
     effective(SHARE_DELIVERY_COUNT_LIMIT, GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT)?;
     effective(

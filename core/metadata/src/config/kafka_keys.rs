@@ -9,7 +9,7 @@ const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `pe
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
-const GROUPS: &str = "classic, consumer and share groups are always served, and no other kind";
+const GROUPS: &str = "classic, consumer, share and streams groups are always served";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
@@ -54,7 +54,7 @@ const REASONS: &[(&str, &str)] = &[
     ("group.coordinator.", GROUPS),
     ("group.share.enable", GROUPS),
     ("group.share.", "a share group has one assignor, and is assigned as soon as it changes"),
-    ("group.streams.", GROUPS),
+    ("group.streams.", "a streams group has one assignor, and no warm-up tasks"),
     ("host.name", REMOVED),
     ("initial.broker.registration.timeout.ms", CONTROLLER),
     ("inter.broker.listener.name", CLUSTER),

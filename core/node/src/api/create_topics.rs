@@ -51,7 +51,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
 }
 
-fn new_topic(topic: &CreatableTopic) -> NewTopic {
+pub(super) fn new_topic(topic: &CreatableTopic) -> NewTopic {
     let brokers = |ids: &[kafka_protocol::messages::BrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect();
     NewTopic {
         name: topic.name.to_string(),

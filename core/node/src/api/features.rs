@@ -27,10 +27,12 @@ const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
 ///
 /// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 2 for share groups
 /// (KIP-932) with dead letters (KIP-1191). With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
+/// `streams.version` 1 stands for streams groups (KIP-1071).
 const AFTER_UPGRADE: &[(&str, i16, Feature)] = &[
     ("group.version", 1, Feature::ConsumerProtocol),
     ("share.version", 1, Feature::ShareGroups),
     ("share.version", 2, Feature::Queues),
+    ("streams.version", 1, Feature::StreamsGroups),
     ("transaction.version", 2, Feature::Transactions),
 ];
 

@@ -64,8 +64,11 @@ where
 
 /// Adds the client to a request that can create `group`, while the room for groups may be short.
 pub(super) fn with_client(cx: &Context<'_>, group: &str, request: GroupRequest) -> GroupRequest {
-    use GroupRequest::{Commit, CommitInTransaction, ConsumerHeartbeat, Join, OfClient, Share};
-    let can_create = matches!(request, Join(_) | Commit(_) | CommitInTransaction(_) | ConsumerHeartbeat(_) | Share(_));
+    use GroupRequest::{Commit, CommitInTransaction, ConsumerHeartbeat, Join, OfClient, Share, StreamsHeartbeat};
+    let can_create = matches!(
+        request,
+        Join(_) | Commit(_) | CommitInTransaction(_) | ConsumerHeartbeat(_) | Share(_) | StreamsHeartbeat(_)
+    );
     if !can_create || !cx.shared.group_pools.is_crowded() {
         return request;
     }

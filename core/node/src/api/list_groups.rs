@@ -37,8 +37,10 @@ fn list(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let filter = request.types_filter;
     let is_asked =
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
-    let types: Vec<GroupType> =
-        [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter().filter(is_asked).collect();
+    let types: Vec<GroupType> = [GroupType::Classic, GroupType::Consumer, GroupType::Share, GroupType::Streams]
+        .into_iter()
+        .filter(is_asked)
+        .collect();
     let topic = if types.is_empty() { None } else { image.topic(CONSUMER_OFFSETS).map(|topic| &**topic) };
     let call = |partition| Call::Group(partition, GroupRequest::List { states: states.clone() });
     let rights = cx.rights();

@@ -13,8 +13,8 @@ use super::{
     init_producer_id, join_group, leave_group, list_config_resources, list_groups, list_offsets,
     list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete, offset_fetch,
     offset_for_leader_epoch, produce, sasl_authenticate, sasl_handshake, share_acknowledge, share_fetch,
-    share_group_describe, share_group_heartbeat, sync_group, txn_offset_commit, unregister_broker,
-    user_scram_credentials, write_txn_markers,
+    share_group_describe, share_group_heartbeat, streams_group_describe, streams_group_heartbeat, sync_group,
+    txn_offset_commit, unregister_broker, user_scram_credentials, write_txn_markers,
 };
 use crate::wire::WireError;
 
@@ -78,6 +78,8 @@ pub const APIS: &[Api] = &[
     share_group_describe::API,
     share_fetch::API,
     share_acknowledge::API,
+    streams_group_heartbeat::API,
+    streams_group_describe::API,
     describe_share_group_offsets::API,
     alter_share_group_offsets::API,
     delete_share_group_offsets::API,

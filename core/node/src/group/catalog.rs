@@ -1,16 +1,17 @@
-//! Shows the metadata image to the groups whose partitions the coordinator assigns (KIP-848, KIP-932).
+//! Shows the metadata image to the groups whose partitions the coordinator assigns (KIP-848, KIP-932, KIP-1071).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
+use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings, StreamsSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{
     CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
     GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS, SHARE_WORKER_CONCURRENCY,
-    SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS,
+    SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS, STREAMS_ASSIGNMENT_INTERVAL_MS, STREAMS_HEARTBEAT_INTERVAL_MS,
+    STREAMS_INITIAL_REBALANCE_DELAY_MS, STREAMS_NUM_STANDBY_REPLICAS, STREAMS_SESSION_TIMEOUT_MS,
 };
 use millrace_metadata::membership::Feature;
 use millrace_pools::Owner;
@@ -110,6 +111,23 @@ impl Catalog for ImageCatalog {
             session_timeout: millis(CONSUMER_SESSION_TIMEOUT_MS).unwrap_or(defaults.session_timeout),
             heartbeat_interval: millis(CONSUMER_HEARTBEAT_INTERVAL_MS).unwrap_or(defaults.heartbeat_interval),
             assignment_interval: millis(CONSUMER_ASSIGNMENT_INTERVAL_MS).unwrap_or(defaults.assignment_interval),
+        }
+    }
+
+    fn streams_settings(&self, group: &str, defaults: StreamsSettings) -> StreamsSettings {
+        let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
+        let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
+        let standbys = STREAMS_NUM_STANDBY_REPLICAS.set_in(overrides).and_then(|count| usize::try_from(count).ok());
+        let timing = defaults.timing;
+        StreamsSettings {
+            timing: ConsumerTiming {
+                session_timeout: millis(STREAMS_SESSION_TIMEOUT_MS).unwrap_or(timing.session_timeout),
+                heartbeat_interval: millis(STREAMS_HEARTBEAT_INTERVAL_MS).unwrap_or(timing.heartbeat_interval),
+                assignment_interval: millis(STREAMS_ASSIGNMENT_INTERVAL_MS).unwrap_or(timing.assignment_interval),
+            },
+            initial_delay: millis(STREAMS_INITIAL_REBALANCE_DELAY_MS).unwrap_or(defaults.initial_delay),
+            standbys: standbys.unwrap_or(defaults.standbys),
+            max_size: defaults.max_size,
         }
     }
 

@@ -40,6 +40,7 @@ impl GroupCoordinator {
             offsets_retention_check_interval: settings.offsets.retention_check_interval,
             consumer: settings.consumer_group.clone(),
             share: settings.share_group,
+            streams: settings.streams_group,
             ..GroupConfig::default()
         };
         Self::with_config(view, (config, None), settings.offsets.commit_timeout, seed)

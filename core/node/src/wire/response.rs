@@ -85,6 +85,8 @@ responses! {
     ShareFetchResponse: [] [responses partitions];
     ShareGroupDescribeResponse: [groups];
     ShareGroupHeartbeatResponse: [];
+    StreamsGroupDescribeResponse: [groups];
+    StreamsGroupHeartbeatResponse: [];
     SyncGroupResponse: [];
     TxnOffsetCommitResponse: [topics partitions];
     UnregisterBrokerResponse: [];
