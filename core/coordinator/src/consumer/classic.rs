@@ -11,7 +11,8 @@ use millrace_types::{ErrorCode, TopicPartition};
 use super::{CONSUMER, ConsumerGroup, may_describe_classic};
 use crate::catalog::Catalog;
 use crate::config::Migration;
-use crate::incremental::{Progress, millis};
+use crate::current::Progress;
+use crate::incremental::millis;
 use crate::member_id::MemberIds;
 use crate::record::{
     ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Subscription,

@@ -19,7 +19,8 @@ use millrace_types::ErrorCode;
 
 use super::{Change, ConsumerGroup};
 use crate::config::ConsumerConfig;
-use crate::incremental::{Progress, STATIC_LEAVE_EPOCH, millis};
+use crate::current::{Progress, STATIC_LEAVE_EPOCH};
+use crate::incremental::millis;
 use crate::pattern::Pattern;
 use crate::record::{ConsumerMember, CurrentValue, MAX_STRING_BYTES, by_topic};
 use crate::request::ConsumerHeartbeat;

@@ -6,9 +6,9 @@ use millrace_types::ErrorCode;
 
 use super::{Change, ConsumerGroup};
 use crate::config::ConsumerTiming;
-use crate::incremental::{RecordKey, duration};
+use crate::incremental::duration;
 use crate::memory::{COPIES, next_member_memory};
-use crate::record::{ConsumerKey, ConsumerMember, CurrentValue};
+use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, RecordKey};
 use crate::response::Refusal;
 use crate::work::{GroupContext, Timer};
 

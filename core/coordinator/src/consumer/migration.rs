@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::classic::{classic_assignment, resolve};
 use super::{Change, ConsumerGroup};
 use crate::catalog::Catalog;
-use crate::incremental::Progress;
+use crate::current::Progress;
 use crate::record::{
     ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, EpochValue, MemberValue, Partitions,
     Subscription, decode_assignment,

@@ -10,7 +10,7 @@ use millrace_types::{ErrorCode, Timestamp, TopicPartition};
 
 use super::ConsumerGroup;
 use crate::catalog::Catalog;
-use crate::incremental::STATIC_LEAVE_EPOCH;
+use crate::current::STATIC_LEAVE_EPOCH;
 use crate::request::CommitOffsets;
 
 impl ConsumerGroup {

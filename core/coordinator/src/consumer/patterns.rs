@@ -10,10 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Change, ConsumerGroup};
-use crate::incremental::RecordKey;
 use crate::memory::COPIES;
 use crate::pattern::Pattern;
-use crate::record::{ConsumerKey, PatternValue};
+use crate::record::{ConsumerKey, PatternValue, RecordKey};
 use crate::work::GroupContext;
 
 /// The work of one slice, in the unit of [`Pattern::cost`]. It is enough for about 400 names and a typical pattern.

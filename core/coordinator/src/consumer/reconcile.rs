@@ -6,7 +6,7 @@ use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
 
 use super::{Change, ConsumerGroup};
-use crate::incremental::Progress;
+use crate::current::Progress;
 use crate::record::Partitions;
 use crate::work::GroupContext;
 

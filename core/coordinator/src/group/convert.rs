@@ -18,7 +18,7 @@ use crate::consumer::{CONSUMER, ConsumerGroup, may_describe_classic, member_of, 
 use crate::record::{ConsumerMember, GroupValue, group_key};
 use crate::request::ConsumerHeartbeat;
 use crate::response::{ConsumerHeartbeatResult, Refusal};
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 impl Group {
     /// The members and assignments, if the group uses the consumer protocol.

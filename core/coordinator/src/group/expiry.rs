@@ -8,7 +8,7 @@ use super::{Group, GroupContext};
 use crate::consumer::ConsumerGroup;
 use crate::record::{OffsetMark, OffsetValue};
 use crate::state::GroupState;
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 impl Group {
     /// Deletes the offsets that have expired by `now`, and the group if it has neither members nor offsets left.

@@ -16,7 +16,7 @@ use crate::record::{ClassicSubscription, decode_assignment};
 use crate::request::JoinGroup;
 use crate::response::GroupResponse;
 use crate::state::GroupState;
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 impl Group {
     /// Handles a `JoinGroup`. The caller has already checked the session timeout and the limits on members and memory.

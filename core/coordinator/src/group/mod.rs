@@ -43,7 +43,7 @@ use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::memory::Charges;
 use crate::record::OffsetValue;
 use crate::state::GroupState;
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 /// A consumer group.
 ///

@@ -7,7 +7,7 @@ use crate::catalog::Catalog;
 use crate::consumer::ConsumerGroup;
 use crate::record::visit_topics;
 use crate::request::JoinProtocol;
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 /// Whether a classic member with these protocols is a consumer of a replaced topic.
 pub(crate) fn subscribes_to_replaced(protocol_type: &str, protocols: &[JoinProtocol], catalog: &dyn Catalog) -> bool {

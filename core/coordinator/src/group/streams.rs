@@ -9,7 +9,8 @@ use millrace_types::ErrorCode;
 
 use super::{Group, GroupContext};
 use crate::response::Refusal;
-use crate::streams::{StreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult};
+use crate::streams::{StreamsHeartbeat, StreamsHeartbeatResult};
+use crate::streams_group::StreamsGroup;
 
 impl Group {
     /// The topology, members and assignments, if the group is a streams group.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{CONSUMER, Group};
 use crate::response::{DescribedGroup, DescribedMember, ListedGroup};
 use crate::state::{GroupState, GroupType};
-use crate::streams::STREAMS;
+use crate::streams_group::STREAMS;
 
 impl Group {
     /// The group's entry in a `DescribeGroups` response. Member metadata and assignments are included only while the

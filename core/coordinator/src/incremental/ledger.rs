@@ -6,32 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::record::Writer;
+use crate::record::RecordKey;
 use crate::work::GroupContext;
 
 /// An estimate of the bytes that a record needs besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 16;
-
-/// The part of a group that one record stores. Tombstones are written in the order of the keys.
-pub(crate) trait RecordKey: Ord {
-    /// The type number, and the string that follows the group id.
-    fn parts(&self) -> (i16, Option<&str>);
-
-    fn encode(&self, group: &str) -> Bytes {
-        let (kind, name) = self.parts();
-        let mut writer = Writer::new(kind, self.encoded_len(group));
-        writer.string(group);
-        if let Some(name) = name {
-            writer.string(name);
-        }
-        writer.finish()
-    }
-
-    /// The length of the result of [`RecordKey::encode`].
-    fn encoded_len(&self, group: &str) -> usize {
-        4 + group.len() + self.parts().1.map_or(0, |name| 2 + name.len())
-    }
-}
 
 /// The live records of one group. Invariant: `bytes = Σ stored_bytes(key)`.
 #[derive(Debug)]

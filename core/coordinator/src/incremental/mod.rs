@@ -1,11 +1,11 @@
 //! The mechanisms of groups in which the coordinator assigns the work, and each member moves towards its target by its
 //! own heartbeats. Consumer groups (KIP-848) assign partitions with them, and streams groups (KIP-1071) assign tasks.
 //!
-//! - `current` has one member's epoch and assignment, and the rules by which they advance.
 //! - `deadlines` has the members' timeouts, and the pace of their heartbeats.
 //! - `ledger` has the latest value of each of a group's records.
+//!
+//! The rules by which one member advances are in `crate::current`.
 
-mod current;
 mod deadlines;
 mod ledger;
 
@@ -17,15 +17,11 @@ use std::time::Duration;
 use millrace_types::Timestamp;
 use siphasher::sip::SipHasher13;
 
-pub(crate) use current::{Current, Progress};
 pub(crate) use deadlines::Deadlines;
-pub(crate) use ledger::{Ledger, RecordKey, set};
+pub(crate) use ledger::{Ledger, set};
 
 use crate::catalog::Catalog;
 use crate::record::EpochValue;
-
-/// The member epoch with which a static member leaves while it keeps its assignment.
-pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The epochs of a new group. They begin at 1, because a member epoch of 0 means that the member is joining.
 pub(crate) const FIRST_EPOCH: EpochValue = EpochValue { epoch: 1, detail: 0 };

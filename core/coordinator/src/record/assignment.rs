@@ -8,7 +8,7 @@ use millrace_types::{TopicId, TopicPartition};
 use super::FormatError;
 use super::consumer_value::{begin, open};
 use super::reader::Reader;
-use crate::incremental::{Current, Progress};
+use crate::current::{Current, Progress};
 
 /// A set of partitions.
 pub(crate) type Partitions = BTreeSet<TopicPartition>;

@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use super::FormatError;
+use super::key::RecordKey;
 use super::reader::Reader;
-use crate::incremental::RecordKey;
 
 /// The part of a group that one record stores. The variants are in the order in which Kafka's coordinator requires
 /// their tombstones.

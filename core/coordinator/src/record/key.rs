@@ -51,6 +51,27 @@ impl Key {
     }
 }
 
+/// The part of a group that one record stores. Tombstones are written in the order of the keys.
+pub(crate) trait RecordKey: Ord {
+    /// The type number, and the string that follows the group id.
+    fn parts(&self) -> (i16, Option<&str>);
+
+    fn encode(&self, group: &str) -> Bytes {
+        let (kind, name) = self.parts();
+        let mut writer = Writer::new(kind, self.encoded_len(group));
+        writer.string(group);
+        if let Some(name) = name {
+            writer.string(name);
+        }
+        writer.finish()
+    }
+
+    /// The length of the result of [`RecordKey::encode`].
+    fn encoded_len(&self, group: &str) -> usize {
+        4 + group.len() + self.parts().1.map_or(0, |name| 2 + name.len())
+    }
+}
+
 /// The key of a committed offset.
 pub(crate) fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut writer = Writer::new(OFFSET_COMMIT, 10 + group.len() + topic.len());

@@ -8,7 +8,7 @@
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
 //! key 10, 11, 1000, 1001, 1003  share groups (KIP-932)               see `share/record.rs`
-//! key 17, 19..23  streams groups (KIP-1071)                          see `streams/record.rs`
+//! key 17, 19..23  streams groups (KIP-1071)                          see `streams_group/record.rs`
 //! key 1002  topic: string                                            see `shard/topic_ids.rs`
 //! key 1004  the import floor                                         see `shard/import.rs`
 //! ```
@@ -41,7 +41,7 @@ pub(crate) use embedded::{
 };
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;
-pub(crate) use key::{group_key, offset_key};
+pub(crate) use key::{RecordKey, group_key, offset_key};
 pub use offset::{OffsetMark, OffsetValue};
 pub(crate) use reader::Reader;
 pub use subscription::visit_topics;

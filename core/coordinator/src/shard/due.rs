@@ -10,7 +10,7 @@ use crate::consumer::ConsumerGroup;
 use crate::group::{Group, Timer};
 use crate::outcome::Outcome;
 use crate::share::ShareGroups;
-use crate::streams::StreamsGroup;
+use crate::streams_group::StreamsGroup;
 
 /// The maximum number of groups that one call searches for expired offsets, so that other work is not delayed.
 const EXPIRY_GROUPS_PER_CALL: usize = 64;

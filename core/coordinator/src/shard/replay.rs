@@ -8,7 +8,7 @@ use crate::consumer::Change;
 use crate::group::Group;
 use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
 use crate::share::ShareKey;
-use crate::streams::{self, StreamsKey};
+use crate::streams_group::{self, StreamsKey};
 
 use super::{GroupShard, import, topic_ids};
 
@@ -52,7 +52,7 @@ impl GroupShard {
                     return self.shares.replay(&group, part, value).map_err(fail);
                 }
                 if let Some((group, part)) = streams_key {
-                    let change = streams::Change::decode(part, value).map_err(fail)?;
+                    let change = streams_group::Change::decode(part, value).map_err(fail)?;
                     let value = value.map(Bytes::copy_from_slice);
                     self.apply(&group, value.is_some(), |group| group.apply_streams(|it| it.replay(change, value)));
                     return Ok(());

@@ -6,7 +6,8 @@ use super::GroupShard;
 use crate::group::Group;
 use crate::outcome::Outcome;
 use crate::response::Refusal;
-use crate::streams::{DescribedStreamsGroup, StreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult, check_heartbeat};
+use crate::streams::{DescribedStreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult};
+use crate::streams_group::{StreamsGroup, check_heartbeat};
 
 impl GroupShard {
     pub(super) fn streams_heartbeat(
@@ -31,21 +32,19 @@ impl GroupShard {
             self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone()));
         }
         self.with_group(now, id, out, |group, work| group.streams_heartbeat(request, work))
-            .unwrap_or_else(|| Err(not_found(id)))
+            .unwrap_or_else(|| Err(Refusal::new(ErrorCode::GroupIdNotFound, &format!("Streams group {id} not found."))))
     }
 
     pub(super) fn describe_streams_group(&self, id: &str) -> Result<DescribedStreamsGroup, Refusal> {
         match self.groups.get(id).map(Group::streams) {
             _ if id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
             Some(Some(streams)) => Ok(streams.describe(&*self.catalog)),
-            None if !self.is_share_group(id) => Err(not_found(id)),
+            None if !self.is_share_group(id) => {
+                Err(Refusal::new(ErrorCode::GroupIdNotFound, &format!("Group {id} not found.")))
+            }
             _ => Err(other_type(id)),
         }
     }
-}
-
-fn not_found(id: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, &format!("Group {id} not found."))
 }
 
 fn other_type(id: &str) -> Refusal {

@@ -28,14 +28,8 @@ pub struct Task {
 
 impl Task {
     /// The same task in the given role.
-    pub(super) fn with_role(&self, role: Role) -> Self {
+    pub(crate) fn with_role(&self, role: Role) -> Self {
         Self { role, ..self.clone() }
-    }
-
-    /// Returns the partitions by subtopology of those among the sorted `tasks` that have `role`.
-    pub fn by_subtopology<'a>(tasks: impl IntoIterator<Item = &'a Self>, role: Role) -> Vec<(Arc<str>, Vec<i32>)> {
-        let tasks = tasks.into_iter().filter(|task| task.role == role);
-        crate::record::group_by_topic(tasks.map(|task| (&task.subtopology, task.partition)))
     }
 }
 

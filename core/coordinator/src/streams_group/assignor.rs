@@ -9,7 +9,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Role, Task};
+use crate::streams::{Role, Task};
 
 /// A member, as the assignor sees it.
 #[derive(Debug)]

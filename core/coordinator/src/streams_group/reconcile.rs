@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use millrace_mutation::mutation;
 
-use super::{Change, Role, StreamsGroup, Task};
-use crate::incremental::Progress;
+use super::{Change, StreamsGroup};
+use crate::current::Progress;
+use crate::streams::{Role, Task};
 use crate::work::GroupContext;
 
 impl StreamsGroup {

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use millrace_types::ErrorCode;
 
 use super::membership::Admission;
-use super::{Change, Status, StatusCode, StreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult, Task};
-use crate::incremental::{Current, Progress, STATIC_LEAVE_EPOCH};
+use super::{Change, StreamsGroup};
+use crate::current::{Current, Progress, STATIC_LEAVE_EPOCH};
 use crate::record::MAX_STRING_BYTES;
 use crate::response::Refusal;
+use crate::streams::{Status, StatusCode, StreamsHeartbeat, StreamsHeartbeatResult, Task, Topology};
 use crate::work::GroupContext;
 
 /// The most tags of a member. A tag needs far more memory than the few bytes of its record.
@@ -49,7 +50,7 @@ pub(crate) fn check_heartbeat(request: &StreamsHeartbeat) -> Result<(), Refusal>
     if let Some((_, text)) = faults.into_iter().find(|(is_faulty, _)| *is_faulty) {
         return Err(Refusal::new(ErrorCode::InvalidRequest, text));
     }
-    request.topology.as_ref().map_or(Ok(()), super::Topology::check)
+    request.topology.as_ref().map_or(Ok(()), Topology::check)
 }
 
 impl StreamsGroup {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::record::{GroupEpoch, decode_current, decode_target, encode_current, encode_target};
-use super::{StreamsGroup, StreamsKey, StreamsMember, Task, Topology};
-use crate::incremental::{Current, FIRST_EPOCH, set};
+use super::{StreamsGroup, StreamsKey};
+use crate::current::Current;
+use crate::incremental::{FIRST_EPOCH, set};
 use crate::memory::{TASK_BYTES, shrink};
 use crate::record::{EpochValue, FormatError};
+use crate::streams::{StreamsMember, Task, Topology};
 use crate::work::{GroupContext, Timer, Usage};
 
 /// The decoded content of one record. `None` stands for a tombstone.

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_mutation::mutation;
 
-use super::STATIC_LEAVE_EPOCH;
+/// The member epoch with which a static member leaves while it keeps its assignment.
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// How far a member has come on the way to its target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -4,14 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::layout::Layout;
-use super::{
-    ASSIGNOR, DescribedStreamsGroup, DescribedStreamsMember, Endpoint, EndpointPartitions, Role, STREAMS, StreamsGroup,
-    StreamsMember, StreamsState, Task,
-};
+use super::{STREAMS, StreamsGroup};
 use crate::catalog::Catalog;
-use crate::record::{NamedPartitions, encode_assignment, encode_subscription};
+use crate::record::{NamedPartitions, encode_assignment, encode_subscription, group_by_topic};
 use crate::response::{DescribedGroup, DescribedMember};
 use crate::state::{GroupState, GroupType};
+use crate::streams::{
+    ASSIGNOR, DescribedStreamsGroup, DescribedStreamsMember, Endpoint, EndpointPartitions, Role, StreamsMember,
+    StreamsState, Task,
+};
+
+impl Task {
+    /// Returns the partitions by subtopology of those among the sorted `tasks` that have `role`.
+    pub fn by_subtopology<'a>(tasks: impl IntoIterator<Item = &'a Self>, role: Role) -> Vec<(Arc<str>, Vec<i32>)> {
+        let tasks = tasks.into_iter().filter(|task| task.role == role);
+        group_by_topic(tasks.map(|task| (&task.subtopology, task.partition)))
+    }
+}
 
 impl StreamsGroup {
     pub(crate) fn state(&self) -> StreamsState {

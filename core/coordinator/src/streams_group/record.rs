@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Copartition, Endpoint, InternalTopic, Role, StreamsMember, Subtopology, Task, Topology};
-use crate::incremental::{Current, FIRST_EPOCH, Progress, RecordKey};
+use crate::current::{Current, Progress};
+use crate::incremental::FIRST_EPOCH;
 use crate::record::flexible::{decode, decode_tags, encode, encode_tagged, read_all};
-use crate::record::{FormatError, Reader, Writer};
+use crate::record::{FormatError, Reader, RecordKey, Writer};
+use crate::streams::{Copartition, Endpoint, InternalTopic, Role, StreamsMember, Subtopology, Task, Topology};
 
 /// The name under which Kafka stores the number of standby copies for which the group epoch was raised.
 const STANDBYS: &str = "num.standby.replicas";

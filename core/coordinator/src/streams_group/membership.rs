@@ -5,10 +5,13 @@ use std::sync::Arc;
 use millrace_types::ErrorCode;
 
 use super::record::GroupEpoch;
-use super::{Change, StreamsGroup, StreamsHeartbeat, StreamsKey, StreamsMember, Task};
-use crate::incremental::{Current, RecordKey, STATIC_LEAVE_EPOCH, duration, millis};
+use super::{Change, StreamsGroup, StreamsKey};
+use crate::current::{Current, STATIC_LEAVE_EPOCH};
+use crate::incremental::{duration, millis};
 use crate::memory::{COPIES, next_member_memory};
+use crate::record::RecordKey;
 use crate::response::Refusal;
+use crate::streams::{StreamsHeartbeat, StreamsMember, Task};
 use crate::work::GroupContext;
 
 /// The changes of a heartbeat that has passed all checks.

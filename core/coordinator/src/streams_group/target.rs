@@ -12,10 +12,11 @@ use millrace_mutation::mutation;
 use super::assignor::{self, Candidate};
 use super::layout::Layout;
 use super::record::GroupEpoch;
-use super::{Change, Role, StreamsGroup, Task};
+use super::{Change, StreamsGroup};
 use crate::incremental::{hash_topics, is_recent};
 use crate::memory::{COPIES, TASK_BYTES};
 use crate::record::EpochValue;
+use crate::streams::{Role, Task};
 use crate::work::GroupContext;
 
 /// The bytes that a task takes in a member's current assignment, with its epoch.
@@ -116,9 +117,9 @@ impl StreamsGroup {
     /// Whether the owner has room for the assignment, and one record for all its tasks. An assignment that does not
     /// grow always has room.
     fn has_capacity(&self, work: &GroupContext<'_>) -> bool {
-        let mut copies = 0;
+        let mut copies: usize = 0;
         let mut one_record = self.id.len() + self.members.keys().map(|id| id.len()).max().unwrap_or(0);
-        let mut all_records = 0;
+        let mut all_records: usize = 0;
         for (id, count, standbys) in self.subtopologies() {
             let count = usize::try_from(count).unwrap_or(0);
             let own_copies = count * (1 + standbys);

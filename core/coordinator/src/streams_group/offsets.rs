@@ -6,10 +6,11 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Timestamp};
 
-use super::{Role, StreamsGroup, Subtopology, Task, Topology};
+use super::StreamsGroup;
 use crate::catalog::Catalog;
-use crate::incremental::Current;
+use crate::current::Current;
 use crate::request::CommitOffsets;
+use crate::streams::{Role, Subtopology, Task, Topology};
 
 impl StreamsGroup {
     /// Checks that the request may commit its offsets. A request without an epoch comes from an administrator, and is

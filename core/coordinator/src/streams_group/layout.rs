@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::topology::pick;
-use super::{Copartition, InternalTopic, Status, StatusCode, Subtopology, Topology};
 use crate::catalog::Catalog;
+use crate::streams::{Copartition, InternalTopic, Status, StatusCode, Subtopology, Topology};
 
 /// The number of topics that a status names.
 const NAMED_TOPICS: usize = 3;
