@@ -159,6 +159,20 @@ pub(super) fn heartbeat(s: &Subjects, member: &str) -> ConsumerGroupHeartbeatReq
     })
 }
 
+/// Returns a heartbeat with a topology that reads the topic. It names the consumer group, and so creates no group.
+fn streams_heartbeat(s: &Subjects) -> StreamsGroupHeartbeatRequest {
+    let subtopologies = one!(streams_group_heartbeat_request::Subtopology { source_topics: vec![name(s.topic)] });
+    make!(StreamsGroupHeartbeatRequest {
+        group_id: name(s.consumer),
+        member_id: text("outsider"),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(streams_group_heartbeat_request::Topology::default().with_subtopologies(subtopologies)),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+    })
+}
+
 fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
     let group = || name::<GroupId>(s.classic);
     let outsider = || text("outsider");
@@ -198,6 +212,8 @@ fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
         ask!("", DeleteGroupsRequest { groups_names: consumers() }),
         probe("", heartbeat(s, "outsider")),
         ask!("", ConsumerGroupDescribeRequest { group_ids: consumers(), include_authorized_operations: true }),
+        probe("", streams_heartbeat(s)),
+        ask!("", StreamsGroupDescribeRequest { group_ids: consumers(), include_authorized_operations: true }),
     ];
     if v >= 1 {
         let by_pattern = heartbeat(s, "outsider").with_group_id(name("matchers")).with_subscribed_topic_names(None);

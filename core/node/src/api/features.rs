@@ -126,6 +126,18 @@ mod tests {
     }
 
     #[test]
+    fn streams_groups_are_finalized_with_their_level() {
+        let mut admin = Admin::new(&[]);
+        let request =
+            ApiVersionsRequest::default().with_client_software_name(text("c")).with_client_software_version(text("1"));
+        for (level, is_finalized) in [(4, false), (5, true)] {
+            admin.apply(&Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))]));
+            let features = admin.request(4, &request).finalized_features;
+            assert_eq!(features.iter().any(|one| one.name.as_str() == "streams.version"), is_finalized);
+        }
+    }
+
+    #[test]
     fn a_rejected_client_gets_no_features() {
         let response = Admin::new(&[]).request(3, &ApiVersionsRequest::default());
         assert_ne!(response.error_code, 0);

@@ -102,9 +102,12 @@ impl Stage {
         act(&mut self.shard, self.now, &mut out);
         self.log.extend(out.records);
         self.replies.extend(out.replies);
-        for group in self.shard.groups.values().filter(|_| !mutation::any_broken()) {
-            group.assert_invariants();
-            group.consumer().inspect(|consumer| consumer.assert_invariants());
+        if !mutation::any_broken() {
+            for group in self.shard.groups.values() {
+                group.assert_invariants();
+                group.consumer().inspect(|consumer| consumer.assert_invariants());
+                group.streams().inspect(|streams| streams.assert_invariants());
+            }
         }
         out.atomic
     }

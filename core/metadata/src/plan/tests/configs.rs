@@ -258,6 +258,8 @@ fn groups_have_a_configuration() {
     assert_eq!(set("g", "share.auto.offset.reset", "by_duration:P1DT2H3M4.5S"), Ok(()));
     for (name, key, value, code) in [
         ("g", "consumer.session.timeout.ms", "5", ErrorCode::InvalidConfig),
+        ("g", "streams.session.timeout.ms", "5", ErrorCode::InvalidConfig),
+        ("g", "streams.num.standby.replicas", "3", ErrorCode::InvalidConfig),
         ("g", "consumer.heartbeat.interval.ms", "15001", ErrorCode::InvalidConfig),
         ("g", "share.auto.offset.reset", "by_duration:5M", ErrorCode::InvalidConfig),
         ("g", "retention.ms", "5", ErrorCode::InvalidConfig),

@@ -8,10 +8,12 @@ mod offsets;
 mod oldest_commit;
 mod repeated;
 mod share;
+mod streams;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -111,6 +113,7 @@ impl GroupApis {
             match waiting.resume(cx, Event::Answer { token, answer }).expect("the response is encoded") {
                 Poll::Pending => calls.extend(self.out.calls.drain(..)),
                 Poll::Ready(Step::Reply(frame)) => return frame.to_bytes(),
+                Poll::Ready(Step::Wait(mut next)) => return self.wait(version, &mut *next),
                 Poll::Ready(_) => panic!("a response is due"),
             }
         }
@@ -127,6 +130,12 @@ impl GroupApis {
                 let partitions = topic.partition_count();
                 return Answer::Metadata(CommandResult::InternalTopic { id: topic.id, partitions });
             }
+            Call::Metadata(command @ (Command::CreateTopics(_) | Command::CreateTopicsInReserve(_)))
+                if self.failure.is_none() =>
+            {
+                self.world.change(command);
+                return Answer::Metadata(CommandResult::CreatedTopics(Vec::new()));
+            }
             Call::Metadata(_) => return Answer::Gone(self.failure.expect("set")),
             Call::Partition(..) | Call::Elect { .. } | Call::Transaction(..) | Call::Routed(_) => {
                 panic!("no partition is asked")
@@ -135,7 +144,9 @@ impl GroupApis {
         if let Some(error) = self.failure {
             return Answer::Group(GroupResponse::Failed(error));
         }
-        let config = GroupConfig { initial_rebalance_delay: std::time::Duration::ZERO, ..GroupConfig::default() };
+        let mut config = GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() };
+        config.streams.initial_delay = Duration::ZERO;
+        config.streams.timing.assignment_interval = Duration::ZERO;
         let shard = self.shards.entry(partition).or_insert_with(|| GroupShard::new(config, 1));
         shard.set_catalog(Arc::new(ImageCatalog::new(self.world.shared.directory.image())));
         let mut out = Outcome::default();

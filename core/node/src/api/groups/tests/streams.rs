@@ -1,0 +1,117 @@
+//! The APIs of streams groups (KIP-1071), and the creation of their internal topics.
+
+use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};
+use millrace_types::acl::{Operation, Permission, ResourceType};
+
+use super::*;
+
+const OPEN: [(&str, &str); 2] = [("authorizer.class.name", "standard"), ("allow.everyone.if.no.acl.found", "true")];
+
+fn finalized(config: &[(&str, &str)]) -> GroupApis {
+    let mut apis = GroupApis::with_config(config);
+    apis.create_offsets_topic();
+    apis.world.finalize();
+    apis
+}
+
+/// A subtopology that reads `t` into a store with the changelog `log`.
+fn counting() -> Subtopology {
+    let policy = KeyValue::default().with_key(string("cleanup.policy")).with_value(string("compact"));
+    Subtopology::default()
+        .with_subtopology_id(string("0"))
+        .with_source_topics(vec![topic("t")])
+        .with_state_changelog_topics(vec![
+            TopicInfo::default().with_name(topic("log")).with_topic_configs(vec![policy]),
+        ])
+}
+
+fn beat(epoch: i32) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest::default()
+        .with_group_id(group("g"))
+        .with_member_id(string("m"))
+        .with_member_epoch(epoch)
+}
+
+fn joining(part: Subtopology) -> StreamsGroupHeartbeatRequest {
+    beat(0)
+        .with_rebalance_timeout_ms(1_000)
+        .with_topology(Some(Topology::default().with_subtopologies(vec![part])))
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()))
+}
+
+fn details(response: &StreamsGroupHeartbeatResponse) -> Vec<&str> {
+    response.status.iter().flatten().map(|status| status.status_detail.as_str()).collect()
+}
+
+fn describing() -> StreamsGroupDescribeRequest {
+    StreamsGroupDescribeRequest::default().with_group_ids(vec![group("g"), group("none")])
+}
+
+#[test]
+fn streams_groups_wait_for_the_end_of_an_upgrade() {
+    let response = GroupApis::with_offsets_topic().ask(0, &joining(counting()));
+    assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
+    assert!(response.error_message.expect("a reason").contains("millrace cluster finalize"));
+}
+
+#[test]
+fn a_member_gets_its_internal_topics_and_then_its_tasks() {
+    for version in 0..=1 {
+        let mut apis = finalized(&[]);
+        let joined = apis.ask(version, &joining(counting()));
+        assert_eq!(details(&joined), ["Internal topics are missing: log"]);
+        assert_eq!(joined.heartbeat_interval_ms, 250);
+        assert_eq!(apis.world.shared.directory.image().topic("log").expect("it is created").partition_count(), 2);
+
+        let ready = apis.ask(version, &beat(joined.member_epoch));
+        assert_eq!(ready.status, Some(Vec::new()));
+        assert_eq!(ready.active_tasks.expect("tasks")[0].partitions, [0, 1]);
+        assert_eq!((ready.standby_tasks, ready.warmup_tasks), (Some(Vec::new()), Some(Vec::new())));
+
+        let groups = apis.ask(version, &describing()).groups;
+        assert_eq!((groups[0].group_state.as_str(), groups[0].group_epoch), ("Stable", 3));
+        assert_eq!(groups[0].members[0].assignment.active_tasks[0].partitions, [0, 1]);
+        assert_eq!(groups[1].error_code, ErrorCode::GroupIdNotFound.code());
+    }
+}
+
+#[test]
+fn internal_topics_need_the_permission_of_the_caller() {
+    let mut apis = finalized(&OPEN);
+    apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::Create, ResourceType::Cluster, "kafka-cluster");
+    apis.world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, ResourceType::Topic, "log");
+    let joined = apis.ask(0, &joining(counting()));
+    assert_eq!(details(&joined), ["Internal topics are missing: log; Unauthorized to CREATE on topics log."]);
+    assert!(apis.world.shared.directory.image().topic("log").is_none());
+
+    apis.world.acl(Permission::Allow, "ANONYMOUS", Operation::Create, ResourceType::Topic, "log");
+    apis.ask(0, &beat(joined.member_epoch));
+    assert!(apis.world.shared.directory.image().topic("log").is_some());
+}
+
+#[test]
+fn a_hidden_topic_hides_the_group() {
+    let mut apis = finalized(&OPEN);
+    apis.ask(0, &joining(counting()));
+    apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::All, ResourceType::Topic, "log");
+    let refused = ErrorCode::TopicAuthorizationFailed.code();
+    assert_eq!(apis.ask(0, &joining(counting())).error_code, refused);
+    let groups = apis.ask(0, &describing()).groups;
+    assert!(groups[0].error_code == refused && groups[0].topology.is_none() && groups[0].members.is_empty());
+}
+
+#[test]
+fn unusable_requests_are_refused() {
+    let reading = |name: &str| joining(counting().with_source_topics(vec![topic(name)]));
+    let mut apis = finalized(&[]);
+    for (request, error) in [
+        (reading(CONSUMER_OFFSETS), ErrorCode::StreamsInvalidTopology),
+        (reading("a b"), ErrorCode::StreamsInvalidTopology),
+        (joining(counting().with_source_topic_regex(vec![string("t.*")])), ErrorCode::InvalidRequest),
+        (joining(counting()).with_warmup_tasks(None), ErrorCode::InvalidRequest),
+    ] {
+        assert_eq!(apis.ask(0, &request).error_code, error.code(), "{request:?}");
+    }
+}
