@@ -37,8 +37,8 @@ pub(crate) fn hash_topics(names: BTreeSet<&Arc<str>>, catalog: &dyn Catalog) -> 
     hasher.finish().cast_signed()
 }
 
-/// Whether the assignment with the epoch `target` is younger than `interval`. That interval lets many members that start
-/// together share one run of the assignor (KIP-1263).
+/// Whether the assignment with the epoch `target` is younger than `interval`. That interval lets many members that
+/// start together share one run of the assignor (KIP-1263).
 pub(crate) fn is_recent(target: EpochValue, interval: Duration, now: Timestamp) -> bool {
     (0..i64::from(millis(interval))).contains(&now.saturating_sub(target.detail))
 }
