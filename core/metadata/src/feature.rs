@@ -139,6 +139,9 @@ features! {
 
     /// The keys of topics and groups that Kafka 4.4 has, and earlier releases refuse.
     Kafka44Keys = 5,
+
+    /// Streams groups (KIP-1071).
+    StreamsGroups = 5,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

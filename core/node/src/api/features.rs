@@ -27,10 +27,12 @@ const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
 ///
 /// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 2 for share groups
 /// (KIP-932) with dead letters (KIP-1191). With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
+/// `streams.version` 1 stands for streams groups (KIP-1071).
 const AFTER_UPGRADE: &[(&str, i16, Feature)] = &[
     ("group.version", 1, Feature::ConsumerProtocol),
     ("share.version", 1, Feature::ShareGroups),
     ("share.version", 2, Feature::Queues),
+    ("streams.version", 1, Feature::StreamsGroups),
     ("transaction.version", 2, Feature::Transactions),
 ];
 
@@ -120,6 +122,18 @@ mod tests {
             let expected =
                 [("metadata.version", 19), ("group.version", 1), ("share.version", share), ("transaction.version", 2)];
             assert_eq!((&finalized[..], response.finalized_features_epoch), (&expected[..], epoch), "level {level}");
+        }
+    }
+
+    #[test]
+    fn streams_groups_are_finalized_with_their_level() {
+        let mut admin = Admin::new(&[]);
+        let request =
+            ApiVersionsRequest::default().with_client_software_name(text("c")).with_client_software_version(text("1"));
+        for (level, is_finalized) in [(4, false), (5, true)] {
+            admin.apply(&Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))]));
+            let features = admin.request(4, &request).finalized_features;
+            assert_eq!(features.iter().any(|one| one.name.as_str() == "streams.version"), is_finalized);
         }
     }
 
