@@ -31,10 +31,12 @@ pub struct CompactionConfig {
     pub bytes_per_second: u64,
     /// Time between two checks whether a pass is due (`log.cleaner.backoff.ms`).
     pub backoff: Duration,
+    /// Whether a segment is sealed for its age without an append. Kafka waits for one.
+    pub seals_idle: bool,
 }
 
 impl Default for CompactionConfig {
-    /// The defaults of Kafka, except for the byte rate, which Kafka does not limit.
+    /// The defaults of Kafka, except for the byte rate, which Kafka does not limit, and for `seals_idle`.
     fn default() -> Self {
         Self {
             delete_retention_ms: 24 * 3_600_000,
@@ -44,6 +46,7 @@ impl Default for CompactionConfig {
             map_bytes: 128 << 20,
             bytes_per_second: 128 << 20,
             backoff: Duration::from_secs(15),
+            seals_idle: true,
         }
     }
 }
@@ -99,6 +102,9 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// Log size above which the oldest segments are deleted (`retention.bytes`). A negative value means no limit.
     pub retention_bytes: i64,
+    /// Whether retention is checked at the same moments as in the broker's other logs, as in Kafka. It is fixed while
+    /// the log is open.
+    pub aligns_retention: bool,
     /// The queues that the leader asks before retention deletes records; `None` if the topic has none.
     pub queues: Option<Arc<QueueConfig>>,
     /// The settings of compaction; `None` if the log is not compacted.
@@ -164,6 +170,7 @@ impl Default for LogConfig {
             segment_jitter_ms: 0,
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
+            aligns_retention: false,
             queues: None,
             compaction: None,
             conditional: None,

@@ -97,6 +97,8 @@ pub struct ConsumerConfig {
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: Migration,
+    /// Whether heartbeats come sooner while a member waits for a change. Kafka keeps their interval.
+    pub shortens_heartbeats: bool,
 }
 
 /// The timing of a group that uses the consumer protocol.
@@ -175,6 +177,7 @@ impl Default for GroupConfig {
                 max_size: usize::MAX,
                 assignors: vec![Assignor::Uniform, Assignor::Range],
                 migration: Migration::Bidirectional,
+                shortens_heartbeats: true,
             },
             share: ShareSettings {
                 session_timeout: Duration::from_secs(45),

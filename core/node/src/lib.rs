@@ -18,6 +18,7 @@ pub mod coordinator;
 mod deadline;
 pub mod fault;
 mod fetch_session;
+mod fidelity;
 mod front_state;
 pub mod group;
 mod group_configs;

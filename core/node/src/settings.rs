@@ -8,6 +8,7 @@ use millrace_metadata::Image;
 use millrace_metadata::config::*;
 use millrace_types::{BrokerId, Incarnation};
 
+use crate::fidelity::TRANSACTION_CHECK_MS;
 use crate::login::Logins;
 
 /// The configuration and the environment of a broker, as its cores need them.
@@ -83,6 +84,10 @@ pub struct Settings {
     pub offsets: OffsetsSettings,
     /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
     pub transaction_max_timeout: Duration,
+    /// The interval of the checks for transactions that have timed out; `None` if each has its own timer.
+    pub(crate) transaction_timeout_check: Option<Duration>,
+    /// How the broker treats its differences from Kafka.
+    pub(crate) fidelity: Fidelity,
     /// Whether the broker has started without metadata, and so without the cluster's safety switches.
     pub began_empty: bool,
     /// Settings of SASL logins, for each listener.
@@ -155,6 +160,7 @@ fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
             "disabled" => Migration::Disabled,
             _ => Migration::Bidirectional,
         },
+        shortens_heartbeats: !config.fidelity().removes(Difference::ConsumerRebalance),
     }
 }
 
@@ -236,6 +242,11 @@ impl Settings {
                 commit_timeout: millis(OFFSETS_COMMIT_TIMEOUT_MS),
             },
             transaction_max_timeout: millis(TRANSACTION_MAX_TIMEOUT_MS),
+            transaction_timeout_check: config
+                .fidelity()
+                .removes(Difference::TransactionTimeout)
+                .then_some(Duration::from_millis(TRANSACTION_CHECK_MS.into())),
+            fidelity: config.fidelity().clone(),
             began_empty: false,
             logins: Logins::new(config),
             limits: Limits {

@@ -89,6 +89,7 @@ impl LogWriter {
         lacks_epochs: bool,
         check_interval: Duration,
     ) -> Self {
+        let retention = Retention::new(check_interval, log.config().aligns_retention);
         Self {
             log,
             view,
@@ -96,7 +97,7 @@ impl LogWriter {
             flushing: PendingFlushes::default(),
             truncating: PendingTruncation::default(),
             setting_aside: None,
-            retention: Retention::new(check_interval),
+            retention,
             compacting: CompactionState::default(),
             health: DiskHealth::default(),
             findings: Findings::new(recovery, lacks_epochs),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_metadata::Image;
 use millrace_metadata::config::{
-    self, BrokerKey, LOG_CLEANER_BACKOFF_MS, LOG_CLEANER_DEDUPE_BUFFER_SIZE, LOG_CLEANER_ENABLE,
+    self, BrokerKey, Difference, LOG_CLEANER_BACKOFF_MS, LOG_CLEANER_DEDUPE_BUFFER_SIZE, LOG_CLEANER_ENABLE,
     LOG_CLEANER_IO_MAX_BYTES_PER_SECOND, LOG_SEGMENT_INITIAL_BYTES, Origin, PRODUCER_IDS_MAX_PER_PARTITION,
     TimestampType as TopicTimestamps, TopicSettings,
 };
@@ -40,6 +40,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         // Retention applies only if `cleanup.policy` includes `delete`; -1 turns it off.
         retention_ms: if has_retention { topic.retention_ms } else { -1 },
         retention_bytes: if has_retention { topic.retention_bytes } else { -1 },
+        aligns_retention: config.fidelity().removes(Difference::RetentionChecks),
         queues: queues(topic),
         compaction: compaction(topic, image),
         conditional: topic.conditional_bytes.map(|bytes| ConditionalConfig {
@@ -102,6 +103,7 @@ fn compaction(topic: &TopicSettings, image: &Image) -> Option<CompactionConfig> 
         bytes_per_second: config.rate(LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
         // An idle log checks at this interval, so 0 would keep a thread busy.
         backoff: Duration::from_millis(number(LOG_CLEANER_BACKOFF_MS).max(10)),
+        seals_idle: !config.fidelity().removes(Difference::IdleCompaction),
     })
 }
 

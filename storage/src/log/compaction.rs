@@ -32,7 +32,7 @@ impl Log {
         // - It is overdue. While the log is short of segments, `is_old_enough` also requires a minimum time open.
         // - The disk is full, and compaction could free a good part of the log.
         let is_due = self.active.base() < self.compaction.state.cleaned
-            || (is_overdue && self.is_old_enough(now.wall))
+            || (is_overdue && config.seals_idle && self.is_old_enough(now.wall))
             || self.rolls_to_make_room(&config, now.wall);
         if is_due {
             self.seal(now);

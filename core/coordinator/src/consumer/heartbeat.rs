@@ -210,13 +210,17 @@ impl ConsumerGroup {
 
     /// When the member should send its next heartbeat.
     fn interval(&self, current: &CurrentValue, work: &GroupContext<'_>) -> Duration {
+        let usual = self.timing(work).heartbeat_interval;
+        if !work.config.consumer.shortens_heartbeats {
+            return usual;
+        }
         let is_waiting = current.progress == Progress::Waiting
             || (self.epoch.epoch > self.target_epoch.epoch && self.refused_epoch != Some(self.epoch.epoch))
             || self.searches.is_running();
         // If another member has fallen silent, its partitions are reassigned by the first heartbeat after its session.
         let until_expiry = self.sessions.next().since(work.now.instant).saturating_add(EXPIRY_MARGIN);
         let wanted = if is_waiting { WAITING_INTERVAL } else { until_expiry.max(WAITING_INTERVAL) };
-        wanted.min(self.timing(work).heartbeat_interval)
+        wanted.min(usual)
     }
 }
 

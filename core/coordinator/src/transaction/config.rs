@@ -16,6 +16,8 @@ use super::request::NamedPartition;
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`: the longest timeout that a producer may ask for.
     pub max_timeout: Duration,
+    /// If set, transactions time out only at multiples of this interval, as by Kafka's periodic check.
+    pub timeout_check: Option<Duration>,
     /// `transactional.id.expiration.ms`: how long an id without an open transaction is kept.
     pub id_expiration: Duration,
     /// The maximum size of a record (key plus value) that fits into a batch of `__transaction_state`.
@@ -43,6 +45,7 @@ impl Default for TransactionConfig {
     fn default() -> Self {
         Self {
             max_timeout: Duration::from_secs(900),
+            timeout_check: None,
             id_expiration: Duration::from_secs(7 * 24 * 3_600),
             max_record_bytes: 1_000_000,
             pools: TransactionPools::new(&Pools::default(), usize::MAX),

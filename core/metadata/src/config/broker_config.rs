@@ -57,7 +57,7 @@ impl BrokerConfig {
                 Err(error) => errors.push(error),
             }
         }
-        let config = Self { values: checked, missing: Vec::new() };
+        let config = Self { values: checked, ..Self::default() };
         errors.extend(config.contradictions());
         errors.extend(super::check_group_limits(&BTreeMap::new(), &config.layers()).err());
         (config, errors)
@@ -119,7 +119,7 @@ impl BrokerConfig {
                 values.insert(format!("{}{}", mechanism_prefix(name), key.name), value.clone());
             }
         }
-        Self { values, missing: self.missing.clone() }
+        Self { values, missing: self.missing.clone(), fidelity: self.fidelity.clone() }
     }
 
     /// Returns the result of [`Self::of_listener`] as one SASL mechanism of that listener sees it.
@@ -128,7 +128,7 @@ impl BrokerConfig {
         let prefix = format!("{}.", mechanism.to_ascii_lowercase());
         let own = self.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
         let values = self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        Self { values, missing: self.missing.clone() }
+        Self { values, missing: self.missing.clone(), fidelity: self.fidelity.clone() }
     }
 
     pub(crate) fn layers(&self) -> Layers<'_> {

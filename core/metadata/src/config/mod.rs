@@ -24,6 +24,7 @@ mod broker_keys;
 mod client_metrics;
 pub mod derived;
 mod describe;
+mod fidelity;
 mod group_keys;
 mod human;
 mod kafka_keys;
@@ -56,6 +57,7 @@ pub use describe::{
     DescribedKey, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
     describe_topic,
 };
+pub use fidelity::{Difference, Fidelity};
 pub use group_keys::*;
 pub use kafka_keys::why_no_effect;
 pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid, by_duration, list};

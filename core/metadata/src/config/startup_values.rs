@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::application::Application;
+use super::fidelity::Fidelity;
 use super::{BrokerKey, startup_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
@@ -11,6 +12,7 @@ use super::{BrokerKey, startup_key};
 pub struct BrokerConfig {
     pub(super) values: BTreeMap<String, String>,
     pub(super) missing: Vec<Application>,
+    pub(super) fidelity: Fidelity,
 }
 
 // The values of sensitive keys, such as a private key, are left out (security S25).
@@ -40,6 +42,18 @@ impl BrokerConfig {
     #[must_use]
     pub fn missing(&self) -> &[Application] {
         &self.missing
+    }
+
+    /// The configuration of a broker that treats its differences from Kafka by `fidelity`. No key can select that.
+    #[must_use]
+    pub fn with_fidelity(self, fidelity: Fidelity) -> Self {
+        Self { fidelity, ..self }
+    }
+
+    /// How the broker treats its differences from Kafka.
+    #[must_use]
+    pub const fn fidelity(&self) -> &Fidelity {
+        &self.fidelity
     }
 
     /// Every key that is set, with its value.

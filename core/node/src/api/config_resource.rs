@@ -2,13 +2,16 @@
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::derived;
-use millrace_metadata::{CommandResult, ConfigResource, ItemError, Outcome, ResourceChange};
+use millrace_metadata::{
+    CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
+};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::access::Resource;
 use super::metadata_call::error_of;
 use super::{Context, apps};
+use crate::fidelity::check_setting;
 use crate::group_configs::Reserved;
 
 /// Number of the resource type "topic" (KIP-133).
@@ -61,6 +64,7 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
     if change.operation.names(derived::ENTRY) {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {}", derived::ENTRY)));
     }
+    check_fidelity(cx, &change.operation)?;
     let change = apps::sign_settings(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
         // The image is read under the lock, so the count never goes back to an earlier one.
@@ -69,6 +73,18 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
         reserved.extend(room.reserve(&image, &cx.connection.owner(&image), group, &change.operation)?);
     }
     Ok(change)
+}
+
+fn check_fidelity(cx: &Context<'_>, operation: &ConfigOperation) -> Outcome<()> {
+    match operation {
+        ConfigOperation::Replace(values) => {
+            values.iter().try_for_each(|(key, value)| check_setting(cx.fidelity(), key, value.as_deref()))
+        }
+        ConfigOperation::Incremental(steps) => steps
+            .iter()
+            .filter(|(_, kind, _)| *kind != ConfigOperationKind::Delete)
+            .try_for_each(|(key, _, value)| check_setting(cx.fidelity(), key, value.as_deref())),
+    }
 }
 
 /// Returns the error `INVALID_REQUEST`.

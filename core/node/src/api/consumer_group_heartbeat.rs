@@ -7,12 +7,14 @@ use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use millrace_coordinator::{ConsumerHeartbeat, ConsumerHeartbeatResult, GroupRequest, GroupResponse, Refusal};
+use millrace_metadata::config::Difference;
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use super::groups::{self, string};
 use super::{Api, Context, Step};
+use crate::fidelity;
 use crate::wire::{self, WireError};
 
 /// The API `ConsumerGroupHeartbeat`.
@@ -30,6 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if !cx.image().membership().supports(Feature::ConsumerProtocol) {
         return cx.reply(&refused(Refusal::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED)));
     }
+    fidelity::warn(cx.fidelity(), Difference::ConsumerRebalance, &request.group_id);
     let owned = request.topic_partitions.map(|topics| {
         let partitions = topics.into_iter().flat_map(|topic| {
             let id = TopicId(topic.topic_id);

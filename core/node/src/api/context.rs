@@ -7,6 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
+use millrace_metadata::config::Fidelity;
 use millrace_metadata::{Broker, Endpoint};
 use millrace_protocol::BatchHeader;
 use millrace_protocol::CheckJob;
@@ -64,6 +65,12 @@ impl Context<'_> {
     /// Returns the client, as the policy of a topic needs to know it.
     pub(crate) fn client(&self) -> Client<'_> {
         Client { now: self.now, front: self.shared, connection: self.connection }
+    }
+
+    /// How this client meets the differences from Kafka. The broker's own requests may rely on them all.
+    pub(crate) fn fidelity(&self) -> &Fidelity {
+        static OWN: Fidelity = Fidelity::UNCHECKED;
+        if self.connection.origin.is_local { &OWN } else { &self.settings.fidelity }
     }
 
     /// Returns the host at which this client reaches the `endpoint` of `broker`.

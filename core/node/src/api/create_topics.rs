@@ -5,7 +5,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{derived, describe_topic};
+use millrace_metadata::config::{Difference, derived, describe_topic};
 use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Image, ItemError, NewTopic, Outcome};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
@@ -14,8 +14,8 @@ use super::access::{Permissions, Resource};
 use super::metadata_call::{self, error_of};
 use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
-use crate::deadline;
 use crate::wire::{self, WireError};
+use crate::{deadline, fidelity};
 
 /// The API `CreateTopics`.
 pub(super) const API: Api = Api { key: ApiKey::CreateTopics, min: 2, advertised_min: 2, max: 7, handle };
@@ -26,6 +26,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let rights = cx.rights();
     request.topics.retain(|topic| !refused.injects(cx, &topic.name));
     request.topics.retain(|topic| refused.unless(cx.may_administer(Operation::Create, &topic.name), &topic.name));
+    request
+        .topics
+        .retain(|topic| check_fidelity(cx, topic).map_err(|error| refused.refuse(&topic.name, error)).is_ok());
     let is_all_refused = request.topics.is_empty() && !refused.is_empty();
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let command = Command::CreateTopics(CreateTopics {
@@ -49,6 +52,16 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return finish(cx, CommandResult::CreatedTopics(Vec::new())).map(Step::Reply);
     }
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
+}
+
+fn check_fidelity(cx: &Context<'_>, topic: &CreatableTopic) -> Outcome<()> {
+    if topic.replication_factor == -1 && topic.assignments.is_empty() && cx.image().brokers().len() > 1 {
+        fidelity::warn(cx.fidelity(), Difference::DefaultReplicas, &topic.name);
+    }
+    for config in &topic.configs {
+        fidelity::check_setting(cx.fidelity(), &config.name, config.value.as_deref())?;
+    }
+    Ok(())
 }
 
 fn new_topic(topic: &CreatableTopic) -> NewTopic {
@@ -109,7 +122,7 @@ fn configs(image: &Image, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> 
             .with_config_source(row.source as i8)
             .with_is_sensitive(row.key.sensitive)
     };
-    rows.into_iter().map(config).collect()
+    rows.into_iter().filter(|row| !image.local().config.fidelity().hides(row.key.name)).map(config).collect()
 }
 
 #[cfg(test)]

@@ -87,7 +87,8 @@ fn describe(
         broker_loggers::describe(&cx.shared.loggers, me, name)
     } else {
         let rows = parse(resource.resource_type, name).and_then(|resource| rows(image, me, &resource));
-        rows.map(|rows| rows.into_iter().map(|row| config(row, wanted)).collect())
+        let is_shown = |row: &DescribedKey| !cx.fidelity().hides(row.key.name);
+        rows.map(|rows| rows.into_iter().filter(is_shown).map(|row| config(row, wanted)).collect())
     };
     let rows = match rows {
         Ok(rows) => rows,

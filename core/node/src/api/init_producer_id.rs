@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse};
 use millrace_coordinator::transaction::{InitProducer, TransactionRequest, TransactionResponse};
+use millrace_metadata::config::Difference;
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult};
 use millrace_types::acl::Operation;
@@ -13,6 +14,7 @@ use super::access::Resource;
 use super::groups::text;
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step, metadata_call};
+use crate::fidelity::{self, TRANSACTION_CHECK_MS};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `InitProducerId`.
@@ -60,6 +62,10 @@ fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, W
         Some(id) if id.is_empty() => Err(ErrorCode::InvalidRequest),
         Some(id) => {
             let timeout_ms = request.transaction_timeout_ms;
+            // A test that waits for a timeout sets a short one.
+            if timeout_ms.unsigned_abs() < TRANSACTION_CHECK_MS {
+                fidelity::warn(cx.fidelity(), Difference::TransactionTimeout, id);
+            }
             let current = has_id.then_some(current);
             let client = cx.connection.owner(&cx.image());
             let init = TransactionRequest::Init(InitProducer { id: text(id), timeout_ms, current, client });

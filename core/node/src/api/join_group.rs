@@ -6,11 +6,13 @@ use bytes::Bytes;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse, JoinGroup, JoinProtocol, JoinedGroup};
+use millrace_metadata::config::Difference;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step};
+use crate::fidelity;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `JoinGroup`.
@@ -18,6 +20,7 @@ pub(super) const API: Api = Api { key: ApiKey::JoinGroup, min: 0, advertised_min
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: JoinGroupRequest = wire::decode(body, cx.version)?;
+    fidelity::warn(cx.fidelity(), Difference::FirstRebalance, &request.group_id);
     let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     // Version 0 has no rebalance timeout, so the session timeout is used instead.
     let rebalance_timeout_ms = if cx.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };

@@ -10,7 +10,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::leaders::LeaderQuery;
-use millrace_metadata::Topic;
+use millrace_metadata::config::Difference;
+use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
@@ -21,6 +22,7 @@ use super::answer::LARGE_RESPONSE_ITEMS;
 use super::elections::{self, NeededLeaders};
 use super::groups::distinct;
 use super::{Api, Context, Step, referral};
+use crate::fidelity;
 use crate::wire::{self, WireError};
 
 /// The API `Metadata`.
@@ -64,6 +66,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // none.
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let Some(topics) = topics else {
+        fidelity::warn(cx.fidelity(), Difference::InternalTopics, CONSUMER_OFFSETS);
         return response::answer(cx, None, options);
     };
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());

@@ -10,12 +10,19 @@ use super::access::Resource;
 
 /// The refused topics, by name.
 #[derive(Default)]
-pub(super) struct RefusedTopics(BTreeMap<String, ErrorCode>);
+pub(super) struct RefusedTopics(BTreeMap<String, ItemError>);
 
 impl RefusedTopics {
+    /// Refuses the topic `name` with `code`.
+    pub(super) fn add(&mut self, name: &str, code: ErrorCode) {
+        let error =
+            if code == ErrorCode::InvalidRequest { named_twice() } else { ItemError::new(code, code.message()) };
+        self.refuse(name, error);
+    }
+
     /// Refuses the topic `name` with `error`. A topic that is named twice gets one `INVALID_REQUEST`, as in Kafka.
-    pub(super) fn add(&mut self, name: &str, error: ErrorCode) {
-        self.0.entry(name.to_owned()).and_modify(|code| *code = ErrorCode::InvalidRequest).or_insert(error);
+    pub(super) fn refuse(&mut self, name: &str, error: ItemError) {
+        self.0.entry(name.to_owned()).and_modify(|known| *known = named_twice()).or_insert(error);
     }
 
     /// Refuses the topic `name` unless `is_allowed`, and returns `is_allowed`.
@@ -37,9 +44,10 @@ impl RefusedTopics {
 
     /// Returns each topic with its error.
     pub(super) fn outcomes<T>(self) -> impl Iterator<Item = (String, Outcome<T>)> {
-        self.0.into_iter().map(|(name, code)| {
-            let text = if code == ErrorCode::InvalidRequest { "The topic is named twice." } else { code.message() };
-            (name, Err(ItemError::new(code, text)))
-        })
+        self.0.into_iter().map(|(name, error)| (name, Err(error)))
     }
+}
+
+fn named_twice() -> ItemError {
+    ItemError::new(ErrorCode::InvalidRequest, "The topic is named twice.")
 }

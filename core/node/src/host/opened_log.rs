@@ -10,6 +10,7 @@ use millrace_types::{Now, TopicPartition};
 
 use super::StoredHardState;
 use super::seeding::first_configuration;
+use crate::fidelity::check_topic;
 use crate::front_state::FrontState;
 
 /// The log of a replica that is about to start.
@@ -76,6 +77,7 @@ impl OpenedLog {
         let Self { partition, mut log, recovery, hard_state, voters } = self;
         let image = node.directory.image();
         let topic = image.topic_by_id(partition.topic)?;
+        check_topic(&node.settings.fidelity, topic);
         log.set_config(log_config(&topic.settings, &image));
         // Consumers that read from followers wait for their high watermarks.
         let watermark_delay = if node.settings.rack_aware_reads { Duration::ZERO } else { timing.watermark_delay };
@@ -111,5 +113,6 @@ impl OpenedLog {
 pub(super) fn configure(node: &FrontState, partition: TopicPartition, log: Box<LogConfig>) -> Option<ReplicaEvent> {
     let image = node.directory.image();
     let topic = image.topic_by_id(partition.topic)?;
+    check_topic(&node.settings.fidelity, topic);
     Some(ReplicaEvent::Configure { log, replication: Replication::of(&topic.settings, &image) })
 }

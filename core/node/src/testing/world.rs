@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::transaction::TransactionRequest;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, Fidelity};
 use millrace_metadata::{
     Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, LocalState, NewTopic, TopicIds, apply,
     plan,
@@ -118,8 +118,13 @@ impl World {
     }
 
     pub(crate) fn with_config(seed: u64, config: &[(&str, &str)]) -> Self {
+        Self::with_fidelity(seed, config, Fidelity::default())
+    }
+
+    pub(crate) fn with_fidelity(seed: u64, config: &[(&str, &str)], fidelity: Fidelity) -> Self {
         let config = [("node.id", "1")].iter().chain(config);
         let config = BrokerConfig::new(config.map(|(key, value)| (*key, *value))).expect("valid configuration");
+        let config = config.with_fidelity(fidelity);
         let settings = Settings::new(&config, 1, "/data".to_owned());
         let mut image = Image::new(LocalState { broker: Some(BROKER), config, ..LocalState::default() });
         let genesis = Change::Genesis { cluster_id: "test-cluster".to_owned(), acceptors: Vec::new(), level: 0 };

@@ -47,6 +47,7 @@ impl Shard for TransactionShard {
     fn create(front: &Arc<FrontState>, epoch: LeaderEpoch, _seed: u64) -> Self {
         let config = TransactionConfig {
             max_timeout: front.settings.transaction_max_timeout,
+            timeout_check: front.settings.transaction_timeout_check,
             id_expiration: Duration::from_millis(
                 front.directory.image().layers().get(TRANSACTIONAL_ID_EXPIRATION_MS).unsigned_abs(),
             ),

@@ -25,12 +25,16 @@ use crate::event::ReplicaEffect;
 const MIN_CHECK: Duration = Duration::from_millis(100);
 /// The longest time between two checks of retention and compaction on a full disk.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(1);
+/// Kafka's delay before its first check of retention (`log.initial.task.delay.ms`).
+const INITIAL_DELAY: Duration = Duration::from_secs(30);
 
 /// The schedule of the checks for expired records, files and producers.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// `log.retention.check.interval.ms`.
     interval: Duration,
+    /// Whether all logs of the broker check retention at the same moments.
+    is_aligned: bool,
     /// When the next check for expired records, files or producers is due.
     next_check: Instant,
     /// When records are next checked against the retention limits. This happens once per `interval`, even if
@@ -39,24 +43,38 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    pub(super) const fn new(interval: Duration) -> Self {
-        Self { interval, next_check: Instant::NEVER, next_retention: Instant::NEVER }
+    pub(super) const fn new(interval: Duration, is_aligned: bool) -> Self {
+        Self { interval, is_aligned, next_check: Instant::NEVER, next_retention: Instant::NEVER }
     }
 
     /// Schedules the first retention check.
     pub(super) fn start(&mut self, now: Now, partition: TopicPartition) {
-        self.next_retention = now.instant.after(self.first_check(partition));
+        self.next_retention = self.next_after(now, self.first_check(partition));
         self.next_check = self.next_retention;
+    }
+
+    /// The time of the next retention check, normally after `delay`. Aligned checks ignore it: they come at
+    /// `INITIAL_DELAY + n * interval` on the broker's clock.
+    fn next_after(&self, now: Now, delay: Duration) -> Instant {
+        if !self.is_aligned {
+            return now.instant.after(delay);
+        }
+        let first = Instant::ZERO.after(INITIAL_DELAY);
+        if now.instant < first {
+            return first;
+        }
+        let into_interval = now.instant.since(first).as_micros() % self.interval.as_micros().max(1);
+        let into_interval = Duration::from_micros(u64::try_from(into_interval).unwrap_or(0));
+        now.instant.after(self.interval.saturating_sub(into_interval))
     }
 
     /// The delay before the first retention check. Like Kafka, the broker does not check right at startup. The delay
     /// differs between partitions, so that they do not all check together.
     fn first_check(&self, partition: TopicPartition) -> Duration {
-        const AT_LEAST: Duration = Duration::from_secs(30);
         const PARTS: u128 = 1024;
         let part = partition.topic.0.as_u128().wrapping_add(u128::from(partition.partition.unsigned_abs()));
         let part = u32::try_from(part % PARTS).unwrap_or(0);
-        self.interval.min(AT_LEAST) + self.interval / 1024 * part
+        self.interval.min(INITIAL_DELAY) + self.interval / 1024 * part
     }
 
     /// Runs the next check at once, since the files of dropped segments may be due for removal.
@@ -119,7 +137,7 @@ impl LogWriter {
             return None;
         }
         let due = if retention.next_retention <= now.instant {
-            retention.next_retention = now.instant.after(retention.interval);
+            retention.next_retention = retention.next_after(now, retention.interval);
             self.log.maintain(now, deletable.unwrap_or_else(|| self.log.log_start()))
         } else {
             self.log.tidy(now)

@@ -130,6 +130,13 @@ fn a_member_that_does_not_give_up_its_partitions_is_removed_even_after_a_failove
 }
 
 #[test]
+fn heartbeats_can_keep_their_interval() {
+    let mut stage = Stage::new(|config| config.consumer.shortens_heartbeats = false);
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(stage.beat(full("two", 0, &[])).unwrap().interval, Duration::from_secs(5), "it waits for partitions");
+}
+
+#[test]
 fn heartbeats_are_timed_for_the_next_change() {
     let mut stage = revoking();
     let interval = |stage: &mut Stage| stage.beat(plain("two", 3)).unwrap().interval.as_millis();

@@ -109,13 +109,21 @@ impl TransactionShard {
         let certain = now.wall.saturating_sub(self.clock_doubt);
         let left = match stored.state {
             TransactionState::Ongoing if stored.read.is_some() => IMPORT_CHECK,
-            TransactionState::Ongoing => stored.time_to_timeout(certain),
+            TransactionState::Ongoing => self.until_check(now, stored.time_to_timeout(certain)),
             TransactionState::Prepare(_) => return self.timers.cancel(&timer),
             TransactionState::Empty | TransactionState::Complete(_) => {
                 time_left(self.config.id_expiration, stored.updated, certain)
             }
         };
         self.timers.set(timer, now.instant.after(left));
+    }
+
+    /// Returns the time until the shard notices a timeout that is `left` away.
+    fn until_check(&self, now: Now, left: Duration) -> Duration {
+        let Some(interval) = self.config.timeout_check else { return left };
+        let interval = u64::try_from(interval.as_micros()).unwrap_or(u64::MAX);
+        let due = now.instant.after(left).as_micros();
+        Instant::from_micros(due.checked_next_multiple_of(interval).unwrap_or(due)).since(now.instant)
     }
 
     /// Aborts the open transaction of `id`, or deletes the id if it is idle.

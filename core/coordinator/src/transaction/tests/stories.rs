@@ -258,6 +258,18 @@ fn an_id_that_was_loaded_by_a_doubted_clock_expires_when_the_doubt_ends() {
 }
 
 #[test]
+fn a_periodic_check_notices_a_timeout_late() {
+    let timeout_check = Some(Duration::from_secs(10));
+    let mut host = Host::with_config(TransactionConfig { timeout_check, ..Default::default() });
+    host.advance(1_000);
+    host.begin(V1);
+    host.advance(18_999);
+    assert_eq!(host.shard.counts().timed_out, 0);
+    host.advance(1);
+    assert_eq!(host.shard.counts().timed_out, 1);
+}
+
+#[test]
 fn an_idle_id_expires() {
     let mut host = Host::with_config(TransactionConfig { id_expiration: Duration::from_secs(1), ..Default::default() });
     let producer = host.begin(V1);

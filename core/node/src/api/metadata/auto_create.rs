@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 
 use kafka_protocol::protocol::StrBytes;
+use millrace_metadata::config::Difference;
 use millrace_metadata::{
     Command, CommandResult, CreateTopics, ItemError, NewTopic, check_topic_name, initial_topics, is_internal,
     is_reserved,
@@ -16,8 +17,8 @@ use crate::api::access::Resource;
 use crate::api::groups::distinct;
 use crate::api::{Context, Event, Progress, Step, Waiting, metadata_call, mutation_quota};
 use crate::call::{Answer, Call};
-use crate::deadline;
 use crate::wire::WireError;
+use crate::{deadline, fidelity};
 
 /// How long a Metadata request, which has no timeout field, waits for its topics to be created. On timeout the client
 /// gets a retriable error.
@@ -109,8 +110,12 @@ impl PendingCreation {
         match (result, internal) {
             (CommandResult::CreatedTopics(outcomes), _) => {
                 for (name, outcome) in outcomes {
-                    if let Err(ItemError { code, .. }) = outcome {
-                        self.refuse(name, code);
+                    match outcome {
+                        Err(ItemError { code, .. }) => self.refuse(name, code),
+                        Ok(_) if cx.fidelity().removes(Difference::AutoCreation) => {
+                            self.refuse(name, ErrorCode::UnknownTopicOrPartition);
+                        }
+                        Ok(_) => fidelity::warn(cx.fidelity(), Difference::AutoCreation, &name),
                     }
                 }
             }

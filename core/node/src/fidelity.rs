@@ -1,0 +1,59 @@
+//! Warns when a client of `millrace dev` relies on a difference from Kafka, and refuses settings under `--strict`.
+//!
+//! The broker cannot see what a test expects. So it warns as soon as a request or a topic could depend on a difference.
+
+use millrace_metadata::config::{Difference, Fidelity};
+use millrace_metadata::{ItemError, Outcome, Topic, is_internal};
+use millrace_types::ErrorCode;
+
+/// No test waits this many milliseconds, so longer times of a topic cause no warning.
+const PATIENCE_MS: i64 = 600_000;
+
+/// The milliseconds between Kafka's searches for transactions that have timed out.
+pub(crate) const TRANSACTION_CHECK_MS: u32 = 10_000;
+
+/// Warns of `difference`, if that is still due. `subject` names the setting, topic, group or transactional id.
+pub(crate) fn warn(fidelity: &Fidelity, difference: Difference, subject: &str) {
+    if fidelity.take_warning(difference) {
+        let subject = format!("{subject:.300}");
+        let text = difference.on_kafka();
+        // The packages for Python and Node.js find the line by its first words.
+        tracing::warn!(%subject, "Unlike Millrace, {text}. The flag --strict follows Kafka.");
+    }
+}
+
+/// Checks a value that a request gives to `key`.
+///
+/// # Errors
+/// `INVALID_CONFIG` if Kafka refuses the setting, and the broker follows Kafka.
+pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>) -> Outcome<()> {
+    if fidelity.is_checked()
+        && let Some(value) = value
+        && let Some(difference) = Difference::of_setting(key, value)
+    {
+        let setting = format!("{key}={value:.200}");
+        if fidelity.removes(difference) {
+            let text = format!("{setting} is refused because of --strict: {}.", difference.on_kafka());
+            return Err(ItemError::new(ErrorCode::InvalidConfig, text));
+        }
+        warn(fidelity, difference, &setting);
+    }
+    Ok(())
+}
+
+/// Warns if a test could wait for the retention or the compaction of `topic`.
+pub(crate) fn check_topic(fidelity: &Fidelity, topic: &Topic) {
+    if !fidelity.is_checked() || is_internal(&topic.name) {
+        return;
+    }
+    let settings = &topic.settings;
+    if settings.delete && ((0..PATIENCE_MS).contains(&settings.retention_ms) || settings.retention_bytes >= 0) {
+        warn(fidelity, Difference::RetentionChecks, &topic.name);
+    }
+    if settings.compact && settings.segment_ms.min(settings.max_compaction_lag_ms) < PATIENCE_MS {
+        warn(fidelity, Difference::IdleCompaction, &topic.name);
+    }
+}
+
+#[cfg(test)]
+mod tests;

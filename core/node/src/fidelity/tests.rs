@@ -1,0 +1,145 @@
+//! Walks the list of differences from Kafka, with a broker of `millrace dev` and a strict one.
+
+use std::time::Duration;
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use millrace_metadata::config::{DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_NUM_PARTITIONS};
+use millrace_protocol::{BatchBuilder, Codec};
+use millrace_types::TopicPartition;
+
+use super::*;
+use crate::testing::admin::{Admin, text, topic};
+use crate::testing::{START_WALL, World, produce};
+
+fn broker(fidelity: &Fidelity) -> Admin {
+    let defaults = fidelity.dev_defaults(1);
+    let config: Vec<(&str, &str)> = defaults.iter().map(|(key, value)| (*key, value.as_str())).collect();
+    let mut admin = Admin::new(&[]);
+    admin.world = World::with_fidelity(1, &config, fidelity.clone());
+    admin
+}
+
+fn create(admin: &mut Admin, configs: &[(&str, &str)]) -> CreatableTopicResult {
+    let mut new = CreatableTopic::default().with_name(topic("t")).with_num_partitions(1).with_replication_factor(-1);
+    for (key, value) in configs {
+        new.configs.push(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
+    }
+    admin.request(7, &m::CreateTopicsRequest::default().with_topics(vec![new])).topics.remove(0)
+}
+
+fn refuses(admin: &mut Admin, key: &str, value: &str) -> bool {
+    create(admin, &[(key, value)]).error_code == ErrorCode::InvalidConfig.code()
+}
+
+/// Writes a record to a new topic, and waits 29.5 s. The broker's clock has then passed 30 s, but the log is younger.
+fn idle_partition(admin: &mut Admin, configs: &[(&str, &str)]) -> TopicPartition {
+    let world = &mut admin.world;
+    let id = world.topic("t", 1, configs);
+    let image = world.shared.directory.image();
+    check_topic(&world.shared.settings.fidelity, image.topic("t").unwrap());
+    let records = BatchBuilder::new(START_WALL, Codec::None).push(Some(&b"k"[..]), Some(&b"v"[..])).build().unwrap();
+    let client = world.connect();
+    world.request(client, 9, &produce(-1, "t", &[(0, records)]));
+    world.advance(29_500);
+    TopicPartition::new(id, 0)
+}
+
+/// Relies on `difference`, and returns whether the outcome is Kafka's.
+fn acts_like_kafka(admin: &mut Admin, difference: Difference) -> bool {
+    if difference == Difference::DefaultReplicas {
+        admin.broker(2);
+    }
+    admin.world.finalize();
+    match difference {
+        Difference::OwnKey => refuses(admin, "ack.policy", "quorum"),
+        Difference::SmallSegments => refuses(admin, "segment.bytes", "1048575"),
+        Difference::EmptyPolicy => refuses(admin, "cleanup.policy", "compact,"),
+        Difference::TieredStorage => {
+            let message = create(admin, &[("remote.storage.enable", "true")]).error_message;
+            message.is_some_and(|message| message.contains(difference.on_kafka()))
+        }
+        Difference::ManyRecordLocks => {
+            let key = text("share.partition.max.record.locks");
+            let config = AlterableConfig::default().with_name(key).with_value(Some(text("4001")));
+            let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("g"));
+            let request =
+                m::IncrementalAlterConfigsRequest::default().with_resources(vec![group.with_configs(vec![config])]);
+            admin.request(1, &request).responses[0].error_code == ErrorCode::InvalidConfig.code()
+        }
+        Difference::AutoCreation => {
+            let topics = vec![MetadataRequestTopic::default().with_name(Some(topic("t")))];
+            let request = m::MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(true);
+            let code = admin.request(12, &request).topics[0].error_code;
+            assert!(admin.image().topic("t").is_some());
+            code == ErrorCode::UnknownTopicOrPartition.code()
+        }
+        Difference::DefaultReplicas => {
+            create(admin, &[]);
+            // Only a value that is set overrides the factor that follows from the number of brokers.
+            admin.image().layers().is_set(DEFAULT_REPLICATION_FACTOR)
+        }
+        Difference::InternalTopics => {
+            admin.request(12, &m::MetadataRequest::default().with_topics(None));
+            admin.image().layers().get(OFFSETS_TOPIC_NUM_PARTITIONS) == 50
+        }
+        Difference::FirstRebalance => {
+            admin.request(9, &m::JoinGroupRequest::default().with_group_id(m::GroupId(text("g"))));
+            admin.world.shared.settings.group.initial_rebalance_delay == Duration::from_secs(3)
+        }
+        Difference::ConsumerRebalance => {
+            admin.request(1, &m::ConsumerGroupHeartbeatRequest::default().with_group_id(m::GroupId(text("g"))));
+            let config = &admin.world.shared.settings.consumer_group;
+            !config.shortens_heartbeats && config.timing.assignment_interval == Duration::from_secs(1)
+        }
+        Difference::TransactionTimeout => {
+            let id = Some(m::TransactionalId(text("tx")));
+            let request = m::InitProducerIdRequest::default().with_transactional_id(id);
+            admin.request(4, &request.with_transaction_timeout_ms(2_000));
+            admin.world.shared.settings.transaction_timeout_check == Some(Duration::from_secs(10))
+        }
+        Difference::RetentionChecks => {
+            let partition = idle_partition(admin, &[("retention.ms", "1000")]);
+            admin.world.view(partition).log.log_start() == 1
+        }
+        Difference::IdleCompaction => {
+            let partition = idle_partition(admin, &[("cleanup.policy", "compact"), ("segment.ms", "1000")]);
+            admin.world.view(partition).log.sealed_segments() == 0
+        }
+    }
+}
+
+#[test]
+fn each_difference_is_warned_of_once_or_removed() {
+    for &difference in Difference::ALL {
+        let unused = Fidelity::of_dev(false, &[]);
+        assert!(unused.take_warning(difference) && !unused.take_warning(difference), "{difference:?}");
+
+        let warning = Fidelity::of_dev(false, &[]);
+        assert!(!acts_like_kafka(&mut broker(&warning), difference), "{difference:?}");
+        let warned: Vec<Difference> =
+            Difference::ALL.iter().copied().filter(|one| !warning.take_warning(*one)).collect();
+        assert_eq!(warned, [difference]);
+
+        assert!(acts_like_kafka(&mut broker(&Fidelity::of_dev(true, &[])), difference), "{difference:?}");
+
+        let ordinary = Fidelity::default();
+        assert!(!ordinary.removes(difference) && !ordinary.take_warning(difference), "{difference:?}");
+    }
+}
+
+#[test]
+fn a_strict_broker_lists_only_the_keys_that_it_accepts() {
+    for is_strict in [false, true] {
+        let mut admin = broker(&Fidelity::of_dev(is_strict, &[]));
+        let created = create(&mut admin, &[]).configs.unwrap();
+        assert_eq!(created.iter().any(|row| row.name.as_str() == "ack.policy"), !is_strict);
+        let resource = DescribeConfigsResource::default().with_resource_type(2).with_resource_name(text("t"));
+        let described = admin.request(4, &m::DescribeConfigsRequest::default().with_resources(vec![resource]));
+        assert_eq!(described.results[0].configs.iter().any(|row| row.name.as_str() == "ack.policy"), !is_strict);
+    }
+}
