@@ -12,7 +12,7 @@ use std::time::Duration;
 use actix_rt::System;
 use millrace_cli::dev::ClusterArgs;
 use millrace_http::control::{self, Switch};
-use millrace_metadata::config as keys;
+use millrace_metadata::config::{self as keys, Difference, Fidelity};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, CreateTopics, ItemError, NewTopic};
 use millrace_node::fault::Faults;
 use millrace_server::error::StartError;
@@ -35,17 +35,19 @@ const READY_INTERVAL: Duration = Duration::from_millis(2);
 /// When a setting or a topic is invalid, or a broker cannot start.
 pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> {
     let faults = Faults::default();
+    let chosen: Vec<&str> = args.set.iter().map(|(key, _)| key.as_str()).collect();
+    let fidelity = Fidelity::of_dev(args.strict, &chosen);
     let mut ports = ReservedPorts::default();
     let peer = if args.brokers == 1 { "off" } else { ANY_PORT };
     let peers = (0..args.brokers).map(|_| ports.fill(peer)).collect::<Result<Vec<_>, _>>()?;
-    let prepared = (0..peers.len()).map(|at| prepare(args, directory, at, &peers, &faults));
+    let prepared = (0..peers.len()).map(|at| prepare(args, directory, at, &peers, &faults, &fidelity));
     let brokers = prepared.collect::<Result<Vec<_>, _>>()?;
     logging::start(&brokers[0].config.broker, &brokers[0].config.notices)?;
     logging::abort_on_panic();
     descriptors::raise_limit();
     let brokers = start_together(brokers)?;
     let states: Vec<_> = brokers.iter().filter_map(Broker::state).collect();
-    System::new().block_on(create_topics(&states, &args.topics))?;
+    System::new().block_on(create_topics(&states, &args.topics, &fidelity))?;
 
     let listed =
         |(id, broker): (u8, &Broker)| json!({"id": id, "kafka": broker.bootstrap(), "admin": broker.admin_url()});
@@ -67,9 +69,10 @@ fn prepare(
     at: usize,
     peers: &[String],
     faults: &Faults,
+    fidelity: &Fidelity,
 ) -> Result<Broker, StartError> {
     let id = (at + 1).to_string();
-    let count = peers.len().to_string();
+    let defaults = fidelity.dev_defaults(peers.len());
     let data = directory.join(&id).display().to_string();
     let seeds = peers.join(",");
     let mut config = vec![
@@ -78,18 +81,16 @@ fn prepare(
         (keys::PEER_LISTENER.name, peers[at].as_str()),
         (keys::SCHEMA_REGISTRY_LISTENER.name, ANY_PORT),
         (keys::LOG_LEVEL.name, "warn"),
-        // A group waits neither for further members nor for the creation of 50 logs.
-        (keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0"),
-        (keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS.name, "0"),
-        (keys::OFFSETS_TOPIC_NUM_PARTITIONS.name, count.as_str()),
-        (keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS.name, count.as_str()),
         // Test runners start about one cluster for each CPU.
         (keys::NUM_NETWORK_THREADS.name, "2"),
         (keys::STORAGE_FLUSH_THREADS.name, "4"),
     ];
     config.extend((peers.len() > 1).then_some((keys::CLUSTER_JOIN.name, seeds.as_str())));
+    config.extend(defaults.iter().map(|(key, value)| (*key, value.as_str())));
     config.extend(args.set.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-    Broker::prepare(&config, faults.clone())
+    let mut broker = Broker::prepare(&config, faults.clone())?;
+    broker.config.broker = broker.config.broker.clone().with_fidelity(fidelity.clone());
+    Ok(broker)
 }
 
 /// Founders wait for each other. So each has a thread, and the first failure is returned without waiting for the rest.
@@ -106,8 +107,13 @@ fn start_together(brokers: Vec<Broker>) -> Result<Vec<Broker>, StartError> {
     Ok(started.into_iter().map(|(_, broker)| broker).collect())
 }
 
-/// Also creates the topic of groups. A client that finds no leader or no coordinator pauses for up to a second.
-async fn create_topics(brokers: &[Arc<ServerState>], topics: &[NewTopic]) -> Result<(), StartError> {
+/// Normally also creates the topic of groups. A client that finds no leader or no coordinator pauses for up to a
+/// second.
+async fn create_topics(
+    brokers: &[Arc<ServerState>],
+    topics: &[NewTopic],
+    fidelity: &Fidelity,
+) -> Result<(), StartError> {
     let failed =
         |name: &str, error: ItemError| StartError::Contradiction(format!("cannot create {name}: {}", error.message));
     // The default number of replicas is that of the registered brokers.
@@ -115,7 +121,11 @@ async fn create_topics(brokers: &[Arc<ServerState>], topics: &[NewTopic]) -> Res
     let first = &brokers[0];
     let missing = topics.iter().filter(|topic| first.node.directory.image().topic(&topic.name).is_none());
     let create = Command::CreateTopics(CreateTopics { topics: missing.cloned().collect(), validate_only: false });
-    for command in [create, Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }] {
+    let mut commands = vec![create];
+    if !fidelity.removes(Difference::InternalTopics) {
+        commands.push(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
+    }
+    for command in commands {
         match submit(first, command).await {
             CommandResult::CreatedTopics(outcomes) => {
                 for (name, outcome) in outcomes {

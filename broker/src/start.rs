@@ -46,8 +46,10 @@ pub(crate) async fn start(
     let bound = BoundBroker::new(&config)?;
     let ports = Ports::bind(&config)?;
     let urls = ports.urls();
+    // Entering a cluster builds the configuration anew from its keys.
+    let fidelity = config.broker.fidelity().clone();
     let member = waiting::answer_during(&ports, bound.enter(&mut config, Missing(missing))).await;
-    config.broker = config.broker.lacking(missing);
+    config.broker = config.broker.lacking(missing).with_fidelity(fidelity);
     let opened = member.and_then(|member| member.open(&config, recorder, filter));
     let opened = opened.map_err(|error| error.with_way_on(&config.absolute_data_dir()))?;
     if let Some(faults) = faults {

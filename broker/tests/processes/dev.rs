@@ -137,6 +137,20 @@ fn a_command_gets_the_addresses_and_decides_the_exit_code() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
+#[test]
+fn a_setting_that_kafka_refuses_gets_one_warning_or_is_refused() {
+    let script = r#"for name in a b; do "$0" topic create $name --set segment.bytes=10000 || exit 42; done"#;
+    let run = |flag: &str| {
+        let output = program().args(["dev", flag, "--", "sh", "-c", script]).arg(binary()).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr).into_owned();
+        println!("{log}");
+        let is_warning = |line: &&str| line.contains("Unlike Millrace, Kafka") && line.contains("segment.bytes=10000");
+        (output.status.code(), log.lines().filter(is_warning).count())
+    };
+    assert_eq!(run("--brokers=3"), (Some(0), 1));
+    assert_eq!(run("--strict"), (Some(42), 0));
+}
+
 /// Ends a `millrace dev` whose command has started a daemon.
 fn leaves_nothing(target: &str, ending: Signal) {
     let mut command = if target == "parent" { Command::new("sh") } else { program() };

@@ -57,6 +57,9 @@ pub struct ClusterArgs {
     /// A configuration key for all brokers, as num.partitions=3. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     pub set: Vec<(String, String)>,
+    /// Have Kafka's limits, defaults and delays, and refuse the settings that Kafka refuses.
+    #[arg(long)]
+    pub strict: bool,
 }
 
 fn brokers(text: &str) -> Result<u8, &'static str> {
