@@ -13,6 +13,8 @@ export interface Options {
   topics?: string | readonly string[] | Record<string, number>;
   /** Configuration keys of the brokers. */
   settings?: Record<string, string | number | boolean>;
+  /** Whether the brokers have Kafka's limits, defaults and delays. The default is false. */
+  strict?: boolean;
   /** Another program than that of the package. */
   binary?: string;
   /** The limit for the start and for each call. The default is a minute. */

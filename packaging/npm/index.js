@@ -12,18 +12,21 @@ const { setTimeout, clearTimeout } = require("node:timers");
 
 const BINARY = path.join(__dirname, "bin", "millrace");
 const LOG_CHARACTERS = 1 << 16;
+// The differences from Kafka of which this process has warned.
+const warned = new Set();
 
 class MillraceError extends Error {
   name = "MillraceError";
 }
 
-function flags({ brokers = 1, topics = [], settings = {}, ...unknown }) {
+function flags({ brokers = 1, topics = [], settings = {}, strict = false, ...unknown }) {
   const [name] = Object.keys(unknown);
-  if (name) throw new TypeError(`unknown option ${name}: use brokers, topics, settings, binary or timeoutMs`);
+  if (name) throw new TypeError(`unknown option ${name}: use brokers, topics, settings, strict, binary or timeoutMs`);
   const pairs = (values, sign) => Object.entries(values).map((pair) => pair.join(sign));
   const names = typeof topics === "string" || Array.isArray(topics) ? [topics].flat() : pairs(topics, ":");
   return [
     `--brokers=${brokers}`,
+    ...(strict ? ["--strict"] : []),
     ...names.map((topic) => `--topic=${topic}`),
     ...pairs(settings, "=").map((setting) => `--set=${setting}`),
   ];
@@ -75,6 +78,10 @@ class Millrace {
     this.#child.stdin.destroy();
     await this.#ended;
     clearTimeout(timer);
+    for (const warning of this.#log.match(/Unlike Millrace, .*? follows Kafka\./g) ?? []) {
+      if (!warned.has(warning)) process.emitWarning(warning, "MillraceWarning");
+      warned.add(warning);
+    }
   }
 
   [Symbol.asyncDispose]() {

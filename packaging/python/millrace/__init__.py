@@ -49,13 +49,15 @@ class Millrace:
         brokers: int = 1,
         topics: str | Iterable[str] | Mapping[str, int] = (),
         settings: Mapping[str, str | float | bool] | None = None,
+        strict: bool = False,
         binary: str | os.PathLike[str] = BINARY,
         timeout: float = 60,
     ) -> None:
         """Returns when the brokers are ready and the topics exist.
 
         `topics` has each as `NAME` or `NAME:PARTITIONS`, or the numbers of partitions by name. `settings` has
-        configuration keys. `timeout` limits the start and each call, in seconds.
+        configuration keys. `strict` selects Kafka's limits, defaults and delays. `timeout` limits the start and each
+        call, in seconds.
         """
         if isinstance(topics, Mapping):
             topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
@@ -64,6 +66,8 @@ class Millrace:
         command += [f"--topic={topic}" for topic in ([topics] if isinstance(topics, str) else topics)]
         for key, value in (settings or {}).items():
             command.append(f"--set={key}={str(value).lower() if isinstance(value, bool) else value}")
+        if strict:
+            command.append("--strict")
         self._timeout, self._last_log = timeout, ""
         # A pipe would block the brokers when it is full.
         self._log = tempfile.TemporaryFile()  # noqa: SIM115

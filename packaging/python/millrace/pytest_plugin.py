@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -10,9 +11,19 @@ import pytest
 
 from . import Millrace
 
+# Each difference from Kafka on which a test has relied, with the first such test.
+_differences: dict[str, str] = {}
+
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "millrace(brokers, topics, settings, binary, timeout): options of the fixture")
+    options = "brokers, topics, settings, strict, binary, timeout"
+    config.addinivalue_line("markers", f"millrace({options}): options of the fixture")
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    # A Python warning would fail the tests of a project that treats warnings as errors.
+    for warning, test in _differences.items():
+        terminalreporter.write_line(f"{test}: {warning}", yellow=True)
 
 
 @pytest.fixture
@@ -27,3 +38,5 @@ def millrace(request: pytest.FixtureRequest) -> Iterator[Millrace]:
         yield cluster
     # pytest shows this output only for a failed test.
     sys.stderr.write(cluster.log())
+    for warning in re.findall(r"Unlike Millrace, .*? follows Kafka\.", cluster.log()):
+        _differences.setdefault(warning, request.node.nodeid)
