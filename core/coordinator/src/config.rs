@@ -112,6 +112,8 @@ pub struct ConsumerConfig {
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: Migration,
+    /// Whether heartbeats come sooner while a member waits for a change. Kafka keeps their interval.
+    pub shortens_heartbeats: bool,
 }
 
 /// The timing of a streams group, or of a group that uses the consumer protocol.
@@ -191,6 +193,7 @@ impl Default for GroupConfig {
                 max_size: usize::MAX,
                 assignors: vec![Assignor::Uniform, Assignor::Range],
                 migration: Migration::Bidirectional,
+                shortens_heartbeats: true,
             },
             streams: StreamsSettings {
                 timing,

@@ -199,9 +199,13 @@ impl ConsumerGroup {
 
     /// When the member should send its next heartbeat.
     fn interval(&self, current: &CurrentValue, work: &GroupContext<'_>) -> Duration {
+        let usual = self.timing(work).heartbeat_interval;
+        if !work.config.consumer.shortens_heartbeats {
+            return usual;
+        }
         let is_waiting = current.progress == Progress::Waiting
             || (self.epoch.epoch > self.target_epoch.epoch && self.refused_epoch != Some(self.epoch.epoch))
             || self.searches.is_running();
-        self.deadlines.interval(is_waiting, self.timing(work).heartbeat_interval, work.now.instant)
+        self.deadlines.interval(is_waiting, usual, work.now.instant)
     }
 }
