@@ -115,7 +115,7 @@ fn a_newer_client_gets_the_versions_in_the_oldest_encoding() {
     world.frame(connection, Bytes::from_static(b"\x00\x12\x00\x63\x00\x00\x00\x09\xff\xff\x00whatever"));
     let (correlation, body) = world.receive_bytes(connection).expect("a response");
     assert_eq!(correlation, 9);
-    assert_eq!(&body[..], b"\x00\x23\x00\x00\x00\x01\x00\x12\x00\x00\x00\x04", "error 35, key 18, versions 0 to 4");
+    assert_eq!(&body[..], b"\x00\x23\x00\x00\x00\x01\x00\x12\x00\x00\x00\x05", "error 35, key 18, versions 0 to 5");
     assert_eq!(world.closed(connection), None);
 }
 
