@@ -172,6 +172,8 @@ rows! {
         "Groups that this broker coordinates and that use the consumer protocol (KIP-848).";
     GROUPS_SHARE = "millrace_groups_share", Gauge, Count, "",
         "Share groups that this broker coordinates (KIP-932).";
+    GROUPS_STREAMS = "millrace_groups_streams", Gauge, Count, "",
+        "Streams groups that this broker coordinates (KIP-1071).";
     HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
         "Transactions that a partition has aborted because their marker was lost and no coordinator knew it.";
     IN_SYNC_EXPANSIONS = "millrace_in_sync_expansions_total", Counter, Count, "",

@@ -44,6 +44,7 @@ impl CoordinatorActor {
             (&meters.groups, self.reported.groups, stats.groups),
             (&meters.consumer_groups, self.reported.consumer_groups, stats.consumer_groups),
             (&meters.share_groups, self.reported.share_groups, stats.share_groups),
+            (&meters.streams_groups, self.reported.streams_groups, stats.streams_groups),
             (&meters.group_members, self.reported.members, stats.members),
             (&meters.group_offsets, self.reported.offsets, stats.offsets),
             (&meters.group_waiting, self.reported.waiting_requests, stats.waiting_requests),

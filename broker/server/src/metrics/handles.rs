@@ -7,7 +7,7 @@ use millrace_metadata::config::{MAX_CONNECTIONS, MAX_CONNECTIONS_PER_IP};
 
 use super::{
     ARBITER_CALLS_REFUSED, CONNECTIONS_ACCEPTED, CONNECTIONS_IDLE, CONNECTIONS_REFUSED, FRAMES_INVALID, GROUP_MEMBERS,
-    GROUP_OFFSETS, GROUP_QUEUED_BYTES, GROUP_WAITING, GROUPS, GROUPS_CONSUMER_PROTOCOL, GROUPS_SHARE,
+    GROUP_OFFSETS, GROUP_QUEUED_BYTES, GROUP_WAITING, GROUPS, GROUPS_CONSUMER_PROTOCOL, GROUPS_SHARE, GROUPS_STREAMS,
     HANGING_TRANSACTIONS, LOGS_DAMAGED, METADATA_COMMANDS, NETWORK_RECEIVED, NETWORK_SENT, PEER_CONNECTIONS,
     PEER_CONNECTIONS_GIVEN_UP, PEER_CONNECTIONS_REFUSED, PEER_HELLOS_REFUSED, PEER_RECEIVED, PEER_SENT, RECOVERY_CUTS,
     RECOVERY_LOSSES, REPLICAS_FAILED, REQUEST_SECONDS, REQUESTS_REFUSED, ROUTED_CALLS, STORAGE_PARKED, WITNESSES,
@@ -48,6 +48,8 @@ pub(crate) struct MetricHandles {
     pub(crate) consumer_groups: Gauge,
     /// Share groups that this broker coordinates ([`GROUPS_SHARE`]).
     pub(crate) share_groups: Gauge,
+    /// Streams groups that this broker coordinates ([`GROUPS_STREAMS`]).
+    pub(crate) streams_groups: Gauge,
     /// Members of the groups that this broker coordinates ([`GROUP_MEMBERS`]).
     pub(crate) group_members: Gauge,
     /// Committed offsets of the groups that this broker coordinates ([`GROUP_OFFSETS`]).
@@ -143,6 +145,7 @@ impl MetricHandles {
             groups: metrics::gauge!(GROUPS),
             consumer_groups: metrics::gauge!(GROUPS_CONSUMER_PROTOCOL),
             share_groups: metrics::gauge!(GROUPS_SHARE),
+            streams_groups: metrics::gauge!(GROUPS_STREAMS),
             group_members: metrics::gauge!(GROUP_MEMBERS),
             group_offsets: metrics::gauge!(GROUP_OFFSETS),
             group_waiting: metrics::gauge!(GROUP_WAITING),

@@ -48,7 +48,7 @@ impl GroupShard {
     #[must_use]
     pub fn allows_checkpoint(&self) -> bool {
         // The other kinds of group need a finalized upgrade, after which compaction replaces the checkpoints.
-        let has_only_classic = self.consumer_groups() + self.usage.streams_groups + self.share_groups() == 0;
+        let has_only_classic = self.consumer_groups() + self.streams_groups() + self.share_groups() == 0;
         self.transactions.is_unused() && has_only_classic
     }
 

@@ -10,6 +10,12 @@ use crate::streams::{DescribedStreamsGroup, StreamsHeartbeat, StreamsHeartbeatRe
 use crate::streams_group::{StreamsGroup, check_heartbeat};
 
 impl GroupShard {
+    /// The number of streams groups.
+    #[must_use]
+    pub fn streams_groups(&self) -> usize {
+        self.usage.streams_groups
+    }
+
     pub(super) fn streams_heartbeat(
         &mut self,
         now: Now,

@@ -14,6 +14,8 @@ pub struct GroupCoordinatorStats {
     pub consumer_groups: usize,
     /// The number of share groups (KIP-932).
     pub share_groups: usize,
+    /// The number of streams groups (KIP-1071).
+    pub streams_groups: usize,
     /// The jobs of the share groups.
     pub queues: QueueStats,
     /// Members of all groups.
@@ -41,6 +43,7 @@ impl GroupCoordinator {
             groups,
             consumer_groups,
             share_groups,
+            streams_groups: self.shard().map_or(0, |shard| shard.streams_groups()),
             queues: self.shard().map(|shard| shard.queue_stats()).unwrap_or_default(),
             members,
             offsets,
