@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeClusterRequest, RequestKind, ResponseKind};
 use millrace_types::{Doubling, ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
@@ -292,6 +293,16 @@ impl Admin {
             outcomes.push(((*group).to_owned(), outcome.map_err(|error| error.on_group(group))));
         }
         Ok(outcomes)
+    }
+
+    /// Describes a streams group (KIP-1071). Returns `None` if there is no such group, or the cluster is too old for
+    /// one. The command line of Millrace uses this; it is no stable interface.
+    #[doc(hidden)]
+    pub async fn describe_streams_group(&self, group: &str) -> Result<Option<DescribedGroup>> {
+        match self.call(coordinator_of(group), AdminRequest::DescribeStreamsGroup(group)).await {
+            Err(ClientError::UnsupportedVersion { .. }) => Ok(None),
+            response => response.and_then(read::streams_group).map_err(|error| error.on_group(group)),
+        }
     }
 
     /// Deletes these groups. A group can only be deleted if it has no members.

@@ -198,6 +198,9 @@ pub(super) fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::ListGroups(response) => response.error_code,
         ResponseKind::DescribeCluster(response) => response.error_code,
         ResponseKind::DescribeGroups(response) => first(uniform(response.groups.iter().map(|group| group.error_code))),
+        ResponseKind::StreamsGroupDescribe(response) => {
+            first(uniform(response.groups.iter().map(|group| group.error_code)))
+        }
         ResponseKind::DeleteGroups(response) => first(uniform(response.results.iter().map(|group| group.error_code))),
         ResponseKind::OffsetDelete(response) => response.error_code,
         ResponseKind::CreateTopics(response) => first(uniform(response.topics.iter().map(|topic| topic.error_code))),

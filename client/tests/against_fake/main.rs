@@ -43,6 +43,16 @@ fn from_the_start(broker: &Server) -> ConsumerConfig {
 }
 
 #[tokio::test]
+async fn a_broker_without_the_api_has_no_streams_group() {
+    within(async {
+        let broker = Server::start();
+        let admin = Admin::connect(ClientConfig::new(&broker.bootstrap())).await.unwrap();
+        assert!(admin.describe_streams_group("g").await.unwrap().is_none());
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn produced_records_are_consumed_with_every_codec() {
     within(async {
         let broker = Server::start();

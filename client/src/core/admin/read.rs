@@ -192,6 +192,20 @@ pub(crate) fn group(response: ResponseKind, coordinator: i32) -> Result<GroupDes
     })
 }
 
+/// Returns one streams group, or `None` if the cluster has no such group or has switched streams groups off.
+pub(crate) fn streams_group(
+    response: ResponseKind,
+) -> Result<Option<m::streams_group_describe_response::DescribedGroup>> {
+    const API: &str = "StreamsGroupDescribe";
+    let ResponseKind::StreamsGroupDescribe(response) = response else { return unexpected(API) };
+    let group = response.groups.into_iter().next().ok_or_else(|| ClientError::protocol(API, "the group is missing"))?;
+    if matches!(ErrorCode::from_code(group.error_code), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) {
+        return Ok(None);
+    }
+    check(API, group.error_code, group.error_message.as_deref())?;
+    Ok(Some(group))
+}
+
 /// Decodes a member's assignment into partitions. Returns an empty list if `bytes` is not in the consumer protocol's
 /// format, as in other types of groups.
 fn assigned(bytes: Bytes) -> Vec<TopicPartition> {

@@ -27,6 +27,7 @@ pub(crate) enum AdminRequest<'a> {
     AlterConfigs(&'a [(Resource, Vec<ConfigChange>)], bool),
     ListGroups,
     DescribeGroup(&'a str),
+    DescribeStreamsGroup(&'a str),
     DeleteGroup(&'a str),
     GroupOffsets(&'a str),
     AlterGroupOffsets(&'a str, &'a BTreeMap<TopicPartition, OffsetAndMetadata>),
@@ -94,6 +95,10 @@ fn build_group(request: AdminRequest<'_>) -> RequestKind {
     match request {
         AdminRequest::DescribeGroup(group) => {
             RequestKind::DescribeGroups(m::DescribeGroupsRequest::default().with_groups(vec![text(group).into()]))
+        }
+        AdminRequest::DescribeStreamsGroup(group) => {
+            let request = m::StreamsGroupDescribeRequest::default();
+            RequestKind::StreamsGroupDescribe(request.with_group_ids(vec![text(group).into()]))
         }
         AdminRequest::DeleteGroup(group) => {
             RequestKind::DeleteGroups(m::DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]))
