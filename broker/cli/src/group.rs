@@ -14,6 +14,7 @@ use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
 use super::group_idle::{IdleFlags, delete_idle};
+use super::group_streams;
 use super::http::segment;
 use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
@@ -196,7 +197,11 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
 }
 
 async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
-    let described = admin.describe_groups(&[&args.group]).await?.into_iter().next().and_then(|(_, group)| group.ok());
+    let mut described = admin.describe_groups(&[&args.group]).await?.pop().and_then(|(_, group)| group.ok());
+    if let Some(group) = &mut described {
+        // A reset needs no right to the whole topology, and the coordinator refuses it anyway if there are members.
+        let _ignored = group_streams::complete(admin, group).await;
+    }
     if let Some(text) =
         described.as_ref().and_then(|group| obstacle(&format!("group {}", args.group), group.members.len()))
     {

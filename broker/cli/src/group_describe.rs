@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream};
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use millrace_server::clock::Clock;
+use millrace_services::groups::streams::StreamsDetails;
 use millrace_services::lag::Lag;
 use millrace_types::Instant;
 use serde_json::{Value, json};
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use super::connect::{ConnectFlags, Failures, table};
 use super::error::CliError;
 use super::exit_code::EXIT_MISSING;
+use super::group_streams;
 use super::http::segment;
 use super::lag::{self, age, behind, number, records};
 use super::missing::{Kind, explain};
@@ -27,6 +29,7 @@ const MAX_CONCURRENCY: usize = 16;
 /// A group and its committed offsets.
 struct Group {
     described: GroupDescription,
+    streams: Option<StreamsDetails>,
     committed: BTreeMap<TopicPartition, OffsetAndMetadata>,
 }
 
@@ -94,9 +97,11 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
         for one in measured["offsets"].as_array().into_iter().flatten() {
             let key = (one["topic"].as_str(), one["partition"].as_i64());
             let place = |row: &Row| (Some(&*row.partition.topic), Some(i64::from(row.partition.partition))).cmp(&key);
-            rows.binary_search_by(place).into_iter().for_each(|at| rows[at].take(one));
+            if let Ok(at) = rows.binary_search_by(place) {
+                rows[at].take(one);
+            }
         }
-        print(connect, &group.described, &rows, measured["catch_up_seconds"].as_f64())?;
+        print(connect, group, &rows, measured["catch_up_seconds"].as_f64())?;
     }
     failures.keep(ends.failed.map_or(Ok(()), Err));
     failures.end()
@@ -105,9 +110,14 @@ pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[Str
 async fn group(admin: &Admin, name: &str) -> Result<Group, ClientError> {
     let missing = || ClientError::Broker { api: "DescribeGroups", code: Kind::Group.missing_code(), message: None };
     let (_, described) = admin.describe_groups(&[name]).await?.into_iter().next().ok_or_else(missing)?;
-    let described = described?;
+    let mut described = described?;
+    let streams = group_streams::complete(admin, &mut described).await?;
     let committed = admin.group_offsets(name).await?;
-    if described.state == "Dead" && committed.is_empty() { Err(missing()) } else { Ok(Group { described, committed }) }
+    if described.state == "Dead" && committed.is_empty() {
+        Err(missing())
+    } else {
+        Ok(Group { described, streams, committed })
+    }
 }
 
 /// Returns the start and end offsets of the partitions that `groups` consume, omitting missing and leaderless ones.
@@ -152,12 +162,8 @@ impl Group {
     }
 }
 
-fn print(
-    connect: &ConnectFlags,
-    group: &GroupDescription,
-    rows: &[Row],
-    catch_up: Option<f64>,
-) -> Result<(), CliError> {
+fn print(connect: &ConnectFlags, found: &Group, rows: &[Row], catch_up: Option<f64>) -> Result<(), CliError> {
+    let group = &found.described;
     let part = |row: &Row| Lag {
         records: row.lag(),
         seconds: row.seconds,
@@ -167,6 +173,7 @@ fn print(
     let lag = Lag::total(rows.iter().map(part));
     let document = json!({
         "group": group.group,
+        "protocol_type": group.protocol_type,
         "state": group.state,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
@@ -178,6 +185,7 @@ fn print(
         "lag_seconds_at_least": lag.seconds_at_least,
         "catch_up_seconds": catch_up,
         "members": group.members.iter().map(member_json).collect::<Vec<_>>(),
+        "streams": found.streams,
         "partitions": rows.iter().map(|row| json!({
             "topic": &*row.partition.topic,
             "partition": row.partition.partition,
@@ -194,10 +202,11 @@ fn print(
     if catch_up.is_some_and(|seconds| seconds > 0.0) {
         total += &format!("  catches up in {}", age(catch_up));
     }
-    connect.print(&document, || text(group, &total, rows))
+    connect.print(&document, || text(found, &total, rows))
 }
 
-fn text(group: &GroupDescription, total: &str, rows: &[Row]) -> Vec<String> {
+fn text(found: &Group, total: &str, rows: &[Row]) -> Vec<String> {
+    let group = &found.described;
     let heads = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "BEHIND"];
     let mut cells: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
     cells.extend(rows.iter().map(|row| {
@@ -213,9 +222,13 @@ fn text(group: &GroupDescription, total: &str, rows: &[Row]) -> Vec<String> {
     }));
     let members = group.members.len();
     let coordinator = group.coordinator;
-    let head =
-        format!("group {}  state {}  members {members}  coordinator {coordinator}  {total}", group.group, group.state);
-    [vec![head], table(&cells)].concat()
+    let kind = if found.streams.is_some() { "  type streams" } else { "" };
+    let head = format!(
+        "group {}{kind}  state {}  members {members}  coordinator {coordinator}  {total}",
+        group.group, group.state
+    );
+    let tasks = found.streams.as_ref().map(group_streams::text).unwrap_or_default();
+    [vec![head], table(&cells), tasks].concat()
 }
 
 fn member_json(member: &MemberDescription) -> serde_json::Value {

@@ -28,6 +28,7 @@ mod explain;
 mod group;
 mod group_describe;
 mod group_idle;
+mod group_streams;
 pub mod http;
 pub mod kafka_route;
 pub mod lag;

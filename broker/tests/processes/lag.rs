@@ -3,10 +3,11 @@
 use std::time::{Duration, SystemTime};
 
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, GroupId, JoinGroupRequest, ShareGroupHeartbeatRequest,
-    SyncGroupRequest, TopicName,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest, TopicName,
 };
 use millrace_client::core::assignor::protocol::write_assignment;
 use millrace_client::{ProducerConfig, ProducerRecord, TopicPartition, TransactionConfig, TransactionalProducer};
@@ -24,6 +25,7 @@ fn start() -> Cluster {
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=1",
         "group.initial.rebalance.delay.ms=0",
+        "group.streams.initial.rebalance.delay.ms=0",
     ];
     let topics = [("t", 2), ("paid", 1)].map(|(name, partitions)| SharedTopic { name, partitions, configs: &[] });
     let cluster = Cluster::start(3, &topics, &settings);
@@ -144,6 +146,84 @@ fn lag_is_true_in_routes_commands_samples_and_metrics() {
     assert_eq!((&found["offsets"][0]["high_watermark"], &found["total_lag"]), (&json!(3), &json!(0)), "{found}");
     assert_eq!((&found["lag_seconds"], &found["catch_up_seconds"]), (&json!(0.0), &json!(0.0)));
     check_unknown_age(&cluster);
+}
+
+/// The first heartbeat of the member `m`, which reads `source` into a store.
+fn streams_join(group: &str, source: &str) -> StreamsGroupHeartbeatRequest {
+    let part = Subtopology::default()
+        .with_subtopology_id(text("0"))
+        .with_source_topics(vec![TopicName(text(source))])
+        .with_state_changelog_topics(vec![TopicInfo::default().with_name(TopicName(text(&format!("{group}-log"))))]);
+    streams_beat(group, 0)
+        .with_process_id(Some(text("p")))
+        .with_rebalance_timeout_ms(600_000)
+        .with_topology(Some(Topology::default().with_subtopologies(vec![part])))
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()))
+}
+
+fn streams_beat(group: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
+    let beat = StreamsGroupHeartbeatRequest::default().with_group_id(GroupId(text(group)));
+    beat.with_member_id(text("m")).with_member_epoch(epoch)
+}
+
+#[test]
+fn commands_routes_and_metrics_know_a_streams_group() {
+    let cluster = start();
+    let mut client = coordinator(&cluster, "app");
+    commit(&mut client, "app", "t", 0, 3);
+    let mut epoch = until("a member", || {
+        let joined = client.call(&streams_join("app", "t"), 0);
+        (joined.error_code == 0).then_some(joined.member_epoch)
+    });
+    let mut beat = || {
+        let response = client.call(&streams_beat("app", epoch), 0);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        epoch = response.member_epoch;
+    };
+    until("a stable group", || {
+        beat();
+        (get(&cluster, "groups/app")["state"] == "Stable").then_some(())
+    });
+    let route = get(&cluster, "groups/app");
+    let command = document(&cluster, "group describe app --json");
+    assert!(route["group_type"] == "streams" && route["offsets"][1]["member"] == "m", "{route}");
+    assert!(command["protocol_type"] == "streams" && command["partitions"][1]["member"] == "m", "{command}");
+    let details = json!({
+        "not_ready_reason": null,
+        "subtopologies": [{"id": "0", "input_topics": ["t"], "changelog_topics": ["app-log"]}],
+        "members": [{"id": "m", "process_id": "p", "active_tasks": ["0_0", "0_1"], "standby_tasks": []}],
+    });
+    for found in [route, command] {
+        assert_eq!((&found["streams"], &found["total_lag"]), (&details, &json!(5)), "{found}");
+    }
+    let printed = run(&cluster, "group describe app");
+    assert!(printed.contains("type streams  state Stable") && printed.contains("0_0,0_1"), "{printed}");
+    until("a sample", || {
+        beat();
+        (document(&cluster, "group list --json")["lag"] == 5).then_some(())
+    });
+    assert_eq!((1..=3).map(|id| cluster.metric(id, "millrace_groups_streams")).sum::<f64>(), 1.0);
+    for (method, path) in [("PATCH", "/api/v1/groups/app/offsets"), ("DELETE", "/api/v1/groups/app")] {
+        assert_eq!(cluster.broker(1).json(method, path, r#"{"to": "latest"}"#).1["error"], "NON_EMPTY_GROUP");
+    }
+
+    assert_eq!(client.call(&streams_beat("app", -1), 0).error_code, 0);
+    assert_eq!(run(&cluster, "group reset-offsets app --to-earliest"), "t-0: 3 -> 0\n");
+    let empty = get(&cluster, "groups/app");
+    assert!(empty["state"] == "Empty" && empty["group_type"] == "streams" && empty["total_lag"] == 4, "{empty}");
+    run(&cluster, "group delete app");
+    assert_eq!(get(&cluster, "groups")["total"], 0);
+
+    let mut client = coordinator(&cluster, "early");
+    until("a member", || (client.call(&streams_join("early", "none"), 0).error_code == 0).then_some(()));
+    for found in [get(&cluster, "groups/early"), document(&cluster, "group describe early --json")] {
+        assert_eq!(found["state"], "NotReady");
+        assert_eq!(found["streams"]["not_ready_reason"], "source topics are missing: none");
+    }
+    assert!(run(&cluster, "group describe early").contains("not ready: source topics are missing: none"));
+    assert_eq!(get(&cluster, "groups?state=NotReady")["groups"][0]["group_type"], "streams");
 }
 
 /// A record without a timestamp must not hide the age in the group's other partition.

@@ -2,13 +2,14 @@
 
 use futures_util::future::join4;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
-use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, StreamsGroupDescribeRequest};
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{ErrorCode, Timestamp};
+use millrace_types::{BrokerId, ErrorCode, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::streams::{self, PartitionCounts, STREAMS, StreamsDetails};
 use super::summary::{self, GroupSummary, group_id, no_group};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
@@ -30,6 +31,8 @@ pub struct GroupDescription {
     assignor: String,
     /// The group's members.
     members: Vec<Member>,
+    /// The topology and the tasks of a streams group; `null` for a group of another type.
+    streams: Option<StreamsDetails>,
     /// The partitions that the group has committed an offset for, or that are assigned to a member.
     offsets: Vec<CommittedOffset>,
     /// The total lag in records; `null` while the lag of a partition is unknown.
@@ -103,6 +106,20 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         )
         .await;
         let is_classic = is_classic?;
+        let group_type = match group.protocol_type.as_str() {
+            _ if is_classic => "classic",
+            "share" => "share",
+            STREAMS => STREAMS,
+            _ => "consumer",
+        };
+        let (state, streams) = match group_type {
+            "classic" => (group.group_state.to_string(), None),
+            STREAMS => {
+                let (state, details) = describe_streams(&caller, coordinator, &id).await?;
+                (state, Some(details))
+            }
+            _ => (consumer_state(&group.group_state).to_owned(), None),
+        };
         let now = caller.host.now().wall;
         if let Some(queue) = queue {
             queue.correct(&mut positions, now);
@@ -120,18 +137,13 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         Ok(GroupDescription {
             summary: GroupSummary {
                 id: group.group_id.to_string(),
-                state: if is_classic { group.group_state.as_str() } else { consumer_state(&group.group_state) }
-                    .to_owned(),
+                state,
                 protocol_type: group.protocol_type.to_string(),
-                group_type: match group.protocol_type.as_str() {
-                    _ if is_classic => "classic",
-                    "share" => "share",
-                    _ => "consumer",
-                }
-                .to_owned(),
+                group_type: group_type.to_owned(),
             },
             assignor: group.protocol_data.to_string(),
             members: group.members.into_iter().map(member).collect(),
+            streams,
             offsets: positions.into_iter().map(|position| row(position, now)).collect(),
             total_lag: lag.all_records(),
             lag: lag.records,
@@ -142,6 +154,22 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend, has_members)),
         })
     })
+}
+
+/// Returns the state and the details of a streams group. The coordinator refuses a caller who may not describe all
+/// topics of the topology, so the partition counts reveal nothing.
+async fn describe_streams(
+    caller: &Caller,
+    coordinator: BrokerId,
+    id: &str,
+) -> Result<(String, StreamsDetails), ServiceError> {
+    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
+    let group = read(caller, coordinator, &request, 0).await?.groups.pop().ok_or_else(|| no_group(id))?;
+    ServiceError::check(group.error_code, group.error_message.as_deref())?;
+    let image = caller.node.directory.image();
+    let count = |name: &str| Some((name.to_owned(), image.topic(name)?.partition_count()));
+    let counts: PartitionCounts = streams::topics(&group).into_iter().filter_map(count).collect();
+    Ok((group.group_state.to_string(), StreamsDetails::new(&group, &counts)))
 }
 
 fn row(position: Position, now: Timestamp) -> CommittedOffset {
@@ -175,7 +203,7 @@ fn catch_up_seconds(lag: i64, trend: &[Option<f64>], has_members: bool) -> Optio
 
 /// Whether a group uses the classic protocol. `ask` sends `DescribeGroups` in the given version to its coordinator.
 ///
-/// Version 5 describes every group in classic terms, while version 6 refuses consumer and share groups. Until
+/// Version 5 describes every group in classic terms, while version 6 refuses the groups of other types. Until
 /// an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
 async fn is_classic(
     has_consumer_protocol: bool,

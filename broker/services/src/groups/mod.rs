@@ -5,6 +5,7 @@ mod idle;
 mod list;
 mod remove;
 mod reset;
+pub mod streams;
 mod summary;
 mod target;
 mod transactions;

@@ -19,11 +19,12 @@ use crate::lag::positions::{self, Group};
 pub(crate) struct GroupSummary {
     /// The group id.
     pub(super) id: String,
-    /// The group's state, such as `Stable`.
+    /// The group's state, such as `Stable`. A streams group is `NotReady` while its topics are missing or do not fit.
     pub(super) state: String,
     /// The protocol type of its members, `consumer` for consumers.
     pub(super) protocol_type: String,
-    /// The protocol by which the group rebalances: `classic`, `consumer` (KIP-848), or `share` (KIP-932).
+    /// The protocol by which the group rebalances: `classic`, `consumer` (KIP-848), `share` (KIP-932), or `streams`
+    /// (KIP-1071).
     pub(super) group_type: String,
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn load(
     coordinator: BrokerId,
     ids: &[GroupId],
 ) -> Result<Vec<Result<Group, ServiceError>>, ServiceError> {
-    // Version 5 describes the groups of all three protocols in classic terms.
+    // Version 5 describes the groups of all types in classic terms.
     let described = read(caller, coordinator, &DescribeGroupsRequest::default().with_groups(ids.to_vec()), 5).await?;
     let request = group_offsets::fetch(ids.iter().map(|id| id.as_str()), None);
     let fetched = read(caller, coordinator, &request, 8).await?;
@@ -144,7 +144,7 @@ fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchR
         positions.insert(key, Position { committed: Some(commit.offset), metadata, ..position });
     }
     // Other protocols, such as that of Kafka Connect, have assignments in formats of their own.
-    if !matches!(described.protocol_type.as_str(), "consumer" | "share") {
+    if !matches!(described.protocol_type.as_str(), "consumer" | "share" | "streams") {
         return positions.into_values().collect();
     }
     for member in &described.members {

@@ -1,4 +1,4 @@
-// One group: its lag, the owner and position of each partition, and its members.
+// One group: its lag, the owner and position of each partition, its members, and a streams group's tasks.
 
 import { h } from "../vendor/preact.mjs";
 import { linkTo } from "../shared/address.js";
@@ -7,7 +7,7 @@ import { lagRecords, lagTime } from "../shared/columns.js";
 import { openDialog } from "../shared/dialog.js";
 import { count, duration, isKnown } from "../shared/format.js";
 import { History, RangeChoice } from "../shared/history.js";
-import { Card, Figures, Head, Loaded, badge, button, link, mono, primary, quiet } from "../shared/parts.js";
+import { Card, Figures, Head, Loaded, Note, badge, button, link, mono, primary, quiet } from "../shared/parts.js";
 import { read } from "../shared/store.js";
 import { LocalList, Table } from "../shared/table.js";
 import { deleteGroup } from "./groups.js";
@@ -54,6 +54,29 @@ function memberList({ members, offsets }) {
     h(Table, { columns, rows: members, id: ({ id }) => id, empty: "The group has no members." }));
 }
 
+const listed = (names) => (names.length > 0 ? names.join(", ") : quiet("none"));
+
+function taskList({ members }) {
+  const columns = [
+    { title: "Member id", cell: ({ id }) => mono(id) },
+    { title: "Process id", kind: "wide", cell: (member) => mono(member.process_id) },
+    { title: "Active", cell: (member) => listed(member.active_tasks) },
+    { title: "Standby", cell: (member) => listed(member.standby_tasks) },
+  ];
+  return h(Card, { title: "Tasks" },
+    h(Table, { columns, rows: members, id: ({ id }) => id, empty: "No member runs a task." }));
+}
+
+function topology({ subtopologies }) {
+  const columns = [
+    { title: "Subtopology", cell: ({ id }) => id },
+    { title: "Reads", cell: (part) => listed(part.input_topics) },
+    { title: "Changelogs", cell: (part) => listed(part.changelog_topics) },
+  ];
+  return h(Card, { title: "Topology" },
+    h(Table, { columns, rows: subtopologies, id: ({ id }) => id, empty: "The group has no topology." }));
+}
+
 function figures(group) {
   const { total_lag: lag, catch_up_seconds: catchUp } = group;
   return h(Figures, {
@@ -70,8 +93,10 @@ export function Group({ name: id }) {
   const [entry, rights] = [read(at`groups/${id}`), read(at`session?group=${id}`)];
   const group = entry.data;
   const may = (operation) => group && rights.data?.group_operations.includes(operation);
-  const facts =
-    group && [`${group.group_type} protocol`, group.protocol_type, group.assignor && `${group.assignor} assignor`];
+  const facts = group && [
+    `${group.group_type} protocol`, !group.streams && group.protocol_type,
+    group.assignor && `${group.assignor} assignor`,
+  ];
   const reset = () => openDialog(Reset, { id, topics: [...new Set(group.offsets.map(({ topic }) => topic))] });
   return [
     h(Head,
@@ -81,12 +106,15 @@ export function Group({ name: id }) {
       may("READ") && primary("Reset offsets", reset)),
     h(Loaded, { from: entry }, () => [
       group.group_type === "share" && h(Jobs, { id, mayRead: may("READ"), mayPurge: may("DELETE") }),
+      group.streams?.not_ready_reason && h(Note, null, `The group is not ready: ${group.streams.not_ready_reason}.`),
       figures(group),
       h(History, {
         of: { group: id }, charts: ["lagSeconds", "lag"], now: { lag_seconds: lagTime(group), lag: lagRecords(group) },
       }),
       partitionList(group),
       memberList(group),
+      group.streams && taskList(group.streams),
+      group.streams && topology(group.streams),
     ]),
   ];
 }

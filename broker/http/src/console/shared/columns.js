@@ -37,7 +37,7 @@ export const TOPIC = {
 export const GROUP = {
   id: {
     title: "Group", sort: "id",
-    cell: ({ id, group_type: type }) => [link("groups", id), type === "share" && tag("share")],
+    cell: ({ id, group_type: type }) => [link("groups", id), ["share", "streams"].includes(type) && tag(type)],
   },
   state: { title: "State", kind: "state", sort: "state", cell: ({ state }) => badge(state) },
   members: number("Members", null, ({ members }) => count(members)),

@@ -18,7 +18,7 @@ const TONES = {
   good: ["healthy", "stable", "active", "done", "following", "promoted"],
   warn: [
     "degraded", "under-replicated", "slow", "draining", "leaving", "preparingrebalance", "completingrebalance",
-    "behind",
+    "notready", "behind",
   ],
   bad: ["unavailable", "unwritable", "unreachable", "lost", "dead", "stopped", "failed", "differs"],
   info: ["moving", "joining", "running", "ongoing", "assigning", "reconciling", "copying", "promoting"],
