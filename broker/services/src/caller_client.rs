@@ -87,8 +87,8 @@ async fn send(
     }
     let (api, response) = in_versions!(
         Metadata 12, Fetch 13, Produce 13, ListOffsets 7, OffsetForLeaderEpoch 4, ListGroups 4, OffsetFetch 8,
-        DescribeGroups 5, ConsumerGroupDescribe 0, ShareGroupDescribe 1, DescribeShareGroupOffsets 0,
-        DescribeProducers 0
+        DescribeGroups 5, ConsumerGroupDescribe 0, ShareGroupDescribe 1, StreamsGroupDescribe 0,
+        DescribeShareGroupOffsets 0, DescribeProducers 0
     );
     response.map_err(|error| {
         let code = match error.status() {

@@ -110,6 +110,7 @@ mod tests {
         assert!(is_decoded::<ListTransactionsRequest>(2));
         assert!(is_decoded::<ConsumerGroupDescribeRequest>(1));
         assert!(is_decoded::<ShareGroupDescribeRequest>(1));
+        assert!(is_decoded::<StreamsGroupDescribeRequest>(0));
         assert!(is_decoded::<DescribeShareGroupOffsetsRequest>(0));
     }
 

@@ -84,6 +84,7 @@ apis!(
     ShareAcknowledge,
     ConsumerGroupDescribe,
     ShareGroupDescribe,
+    StreamsGroupDescribe,
     DescribeShareGroupOffsets,
     AlterShareGroupOffsets,
     DescribeLogDirs,

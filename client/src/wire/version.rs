@@ -42,6 +42,7 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 2),
         ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => (1, 1),
         ApiKey::ConsumerGroupDescribe | ApiKey::DescribeShareGroupOffsets | ApiKey::AlterShareGroupOffsets => (0, 0),
+        ApiKey::StreamsGroupDescribe => (0, 0),
         ApiKey::DescribeLogDirs => (1, 4),
         ApiKey::OffsetForLeaderEpoch => (2, 4),
         ApiKey::DescribeConfigs => (1, 4),

@@ -7,8 +7,9 @@ use millrace_mutation::mutation;
 use super::mode::PeerTlsMode;
 
 /// The API keys of ListOffsets, OffsetFetch, DescribeGroups, ListGroups, DescribeLogDirs, DescribeProducers,
-/// DescribeTransactions, ListTransactions, ConsumerGroupDescribe, ShareGroupDescribe and DescribeShareGroupOffsets.
-const DESCRIBING_KEYS: [i16; 11] = [2, 9, 15, 16, 35, 61, 65, 66, 69, 77, 90];
+/// DescribeTransactions, ListTransactions, ConsumerGroupDescribe, ShareGroupDescribe, StreamsGroupDescribe and
+/// DescribeShareGroupOffsets.
+const DESCRIBING_KEYS: [i16; 12] = [2, 9, 15, 16, 35, 61, 65, 66, 69, 77, 89, 90];
 
 /// Whether `request`, a Kafka request without its length prefix, has an API that reads the state of partitions,
 /// groups or transactions. All others need [`relays_everything`].

@@ -90,7 +90,7 @@ fn a_relayed_request_needs_a_member_with_its_own_certificate() {
 #[test]
 fn only_requests_that_describe_are_relayed() {
     let relayed: Vec<i16> = (-1..100).filter(|key: &i16| is_describing_api(&key.to_be_bytes())).collect();
-    assert_eq!(relayed, [2, 9, 15, 16, 35, 61, 65, 66, 69, 77, 90]);
+    assert_eq!(relayed, [2, 9, 15, 16, 35, 61, 65, 66, 69, 77, 89, 90]);
     assert!(!is_describing_api(&[0]));
     assert_eq!(PeerTlsMode::ALL.map(|mode| relays_everything(mode, true)), [false, false, false, true]);
     assert_eq!(PeerTlsMode::ALL.map(|mode| relays_everything(mode, false)), [true; 4]);
