@@ -91,7 +91,7 @@ impl Deletions {
 #[mutation(DeleteWithSource => Duration::ZERO)]
 pub(super) fn delay(image: &Image, topic: &Topic) -> Duration {
     let settings = &topic.settings;
-    let is_delayed = settings.delete && settings.queues.is_empty() && !settings.takes_dead_letters;
+    let is_delayed = settings.allows_trimming() && settings.queues.is_empty() && !settings.takes_dead_letters;
     Duration::from_millis(if is_delayed { image.local().config.get(ADOPT_DELETE_DELAY_MS).unsigned_abs() } else { 0 })
 }
 

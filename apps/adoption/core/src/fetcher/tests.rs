@@ -449,7 +449,7 @@ fn the_tests_notice_their_mutations() {
 #[test]
 fn records_outlast_their_deletion_at_the_source_unless_a_gap_may_hide_tombstones() {
     for (policy, start, kept_from) in
-        [("delete", 4, 0), ("delete", 9, 0), ("compact,delete", 4, 0), ("compact,delete", 9, 9)]
+        [("delete", 4, 0), ("delete", 9, 0), ("", 4, 0), ("", 9, 0), ("compact,delete", 4, 0), ("compact,delete", 9, 9)]
     {
         let config = BrokerConfig::new([("adopt.delete.delay.ms", "10000")]).unwrap();
         let mut world = World::of(mirrored_with(policy, config));

@@ -82,7 +82,7 @@ async fn await_deletions(source: &dyn Brokers, here: &dyn LocalCluster, cuts: &[
     let theirs = source::cluster(source).await?;
     let is_checked = |topic: &Topic| {
         topic.adopted.as_ref().is_some_and(|adopted| adopted.promotion == Some(Promotion::Checked))
-            && topic.settings.delete
+            && topic.settings.allows_trimming()
             && image.link_of(topic).is_some()
             && theirs.origin_of(topic).is_some()
     };

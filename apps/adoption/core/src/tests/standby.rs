@@ -84,6 +84,22 @@ fn a_checked_promotion_stores_a_floor_above_all_earlier_imports() {
     });
 }
 
+#[test]
+fn a_checked_promotion_names_the_deleted_records_that_stay_in_a_topic_that_can_be_trimmed() {
+    for (policy, is_named) in [("delete", true), ("", true), ("compact", false)] {
+        let world = World::new();
+        let ours = Cluster::new(&["t", "out"], 10);
+        world.kafka.borrow_mut().configure(&[("cleanup.policy", policy)]);
+        world.run(async {
+            let promoted = promote(&world.kafka, &world, Timing::default(), PromotionOrder::default()).await.unwrap();
+            world.kafka.borrow_mut().log("out", 0).start = 3;
+            let unmet = review(Some(&world.kafka), &ours, &world, &promoted).await;
+            let names_them = unmet.iter().any(|one| one.details.contains("of out-0, which the source has deleted"));
+            assert_eq!(names_them, is_named, "{policy:?}: {unmet:?}");
+        });
+    }
+}
+
 /// Each partition has an old transactional producer, a recent one, and a recent one without transactions.
 struct WithProducers(Cluster);
 
