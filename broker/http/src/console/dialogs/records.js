@@ -58,7 +58,8 @@ export function produceAgain(record) {
 
 export function clearTopic({ name, store, configs }) {
   // A user without DESCRIBE_CONFIGS sees no policy, and gets the broker's refusal instead.
-  if (configs.some(({ key, value }) => key === "cleanup.policy" && !value.includes("delete"))) {
+  const policy = configs.find(({ key }) => key === "cleanup.policy")?.value ?? "";
+  if (policy.includes("compact") && !policy.includes("delete")) {
     const text = sentence("Its `cleanup.policy` keeps the last record of each key. "
       + "With `compact,delete` it can be cleared, but retention then deletes old keys too.");
     return openForm({ title: `${name} cannot be cleared`, text });
