@@ -1,6 +1,7 @@
 //! Brings the source's topics, ACLs, quotas and offsets here. The executor and the readiness check share these steps.
 
 pub(crate) mod goals;
+mod group_settings;
 pub(crate) mod offsets;
 pub(crate) mod pending;
 mod propose;
