@@ -6,6 +6,7 @@ pub mod peer_port;
 pub mod proxy;
 pub mod shell;
 pub mod site;
+pub mod streams_app;
 pub mod transactions;
 pub mod users;
 

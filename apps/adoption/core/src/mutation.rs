@@ -50,6 +50,8 @@ pub enum Mutation {
     PromoteDeletedRecords,
     /// `return` leaves out the records that a carried transaction has below the cut (rule E17).
     ReturnOnlyAboveCut,
+    /// A streams group's source topic is promoted without the group's internal topics (rule E19).
+    PromoteWithoutChangelog,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -6,6 +6,7 @@ use millrace_types::ErrorCode;
 use tempfile::tempdir;
 
 use crate::common::shell::{Shell, start};
+use crate::common::streams_app::{CHANGELOG, GROUP, INPUT, StreamsApp};
 use crate::common::{Broker, until};
 
 /// Lets `here` follow a topic of three records, of which a group has read two.
@@ -137,4 +138,34 @@ fn a_deletion_at_the_source_reaches_a_checked_promotion_but_not_a_forced_one() {
     assert!(!here.run("adopt promote saved --accept-loss", 0).contains("[torn-transactions]"));
     let values = |topic: &str| here.run(&format!("consume {topic} --from-beginning --exit-at-end --format %v,"), 0);
     assert_eq!(["orders", "saved"].map(values), ["c,", "a,b,c,"]);
+}
+
+#[test]
+fn a_streams_application_goes_on_with_its_offset_its_changelog_and_its_settings() {
+    let (_theirs, old, source) = start();
+    let (_ours, new, here) = start();
+    source.run(&format!("topic create {INPUT} --partitions 1"), 0);
+    source.feed("a\nb\nc\n", &format!("produce {INPUT}"), 0);
+    let mut app = StreamsApp::start(&old);
+    source.feed("state\n", &format!("produce {CHANGELOG}"), 0);
+    app.commit(2);
+    app.set_standbys("1");
+
+    let needed = format!("streams group {GROUP} needs topic {CHANGELOG}");
+    assert!(here.run(&format!("adopt --from {} --topics {INPUT}", source.0), 0).contains(&needed));
+    assert!(!here.run(&format!("adopt --from {} --topics .*", source.0), 0).contains(&needed));
+    here.run("adopt status --wait", 0);
+    assert!(here.run("adopt promote --all --still 1s", 5).contains(&format!("{GROUP} reads {CHANGELOG}")));
+    app.stop();
+    assert!(here.run(&format!("adopt promote {INPUT} --still 1s"), 5).contains(&needed));
+    here.run("adopt promote --all --still 1s", 0);
+
+    let mut app = StreamsApp::start(&new);
+    assert_eq!((app.position(), app.standbys()), (2, "1".to_owned()));
+    assert_eq!(here.run(&format!("consume {CHANGELOG} --from-beginning --exit-at-end"), 0), "state\n");
+    app.commit(3);
+    assert!(here.run("adopt return --all", 5).contains(&format!("{GROUP} has members here")));
+    app.stop();
+    here.run("adopt return --all", 0);
+    assert_eq!(StreamsApp::start(&old).position(), 3);
 }

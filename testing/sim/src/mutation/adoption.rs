@@ -29,6 +29,7 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::EndWithoutLook, Simulator),
     (Mirror::QueueWithoutSettings, Test("apps/adoption/core/src/tests/queues.rs: the_tests_notice_their_mutations")),
     (Mirror::KeepDeletedQueue, Test("apps/adoption/core/src/tests/queues.rs: the_tests_notice_their_mutations")),
+    (Mirror::PromoteWithoutChangelog, Test("apps/adoption/core/src/tests/streams.rs: a_lost_changelog_is_noticed")),
     // The simulated sources keep their settings.
     (Mirror::SettingsOfAnyTopic, Test("apps/adoption/core/src/tests/readiness.rs: the_tests_notice_their_mutations")),
     // A whole promotion rarely fits into one simulated read of the source.

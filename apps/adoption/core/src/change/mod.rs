@@ -8,6 +8,7 @@ mod propose;
 pub(crate) mod queues;
 pub(crate) mod scope;
 pub(crate) mod security;
+pub(crate) mod streams;
 pub(crate) mod sweep;
 pub(crate) mod topics;
 pub(crate) mod transactions;

@@ -10,8 +10,8 @@ use millrace_types::{Now, Offset, TopicId, TopicPartition};
 
 use super::goals::{TargetOffsets, has_stopped};
 use super::offsets::import;
-use super::queues;
 use super::scope::{mirrors, names};
+use super::{queues, streams};
 use crate::error::{Error, Result};
 use crate::host::LocalCluster;
 use crate::report::{Report, Reports};
@@ -45,6 +45,8 @@ impl Pending {
         let (groups, unread) = source::groups_in_use(source, &cluster, &names(&mirrors)).await;
         // The settings come first, and wait for no record.
         errors.extend(queues::follow(source, here, &cluster, &names(&mirrors), &groups).await.errors);
+        // A streams group works without its settings. The plan and the promotion name those that differ.
+        drop(streams::follow(source, here, &cluster, &streams::with_offsets(&groups)).await);
         let groups = groups.into();
         let is_complete = unread.is_empty();
         errors.extend(unread);

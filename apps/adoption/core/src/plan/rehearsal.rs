@@ -18,12 +18,12 @@ use crate::change::scope::Scope;
 use crate::change::{offsets, propose};
 use crate::error::{Error, Result};
 use crate::host::{FenceLock, LocalCluster};
-use crate::readiness::{CheckResults, Condition, queues, setup};
+use crate::readiness::{CheckResults, Condition, queues, setup, streams};
 use crate::report::Reports;
 use crate::source::{Cluster, Group};
 use crate::timing::Timing;
 
-/// Adds the conditions that the topics, settings, ACLs, quotas, queues and offsets of `link` would leave unmet.
+/// Adds the conditions that the topics, settings, ACLs, quotas, groups and offsets of `link` would leave unmet.
 pub(super) async fn look(
     source: &dyn Brokers,
     here: &dyn LocalCluster,
@@ -36,7 +36,9 @@ pub(super) async fn look(
     propose(&copy, AdoptionCommand::Link(link.clone())).await?;
     let scope = Scope::of_link(&copy)?;
     setup::follow(source, &copy, Timing::default(), &scope, cluster, None, checks).await?;
-    queues::look(source, &copy, cluster, &scope.followed(cluster), groups, checks).await;
+    let topics = scope.followed(cluster);
+    queues::look(source, &copy, cluster, &topics, groups, checks).await;
+    streams::look(source, &copy, cluster, &topics, groups, checks).await;
     let groups: Vec<&Group> = groups.iter().filter(|group| !group.offsets.is_empty()).collect();
     if !groups.is_empty() {
         checks.fail(Condition::Offsets, oversized(&copy, &groups).await);

@@ -27,7 +27,7 @@ use crate::change::{propose_if_supported, raise_epoch};
 use crate::error::{Error, Result};
 use crate::fence;
 use crate::host::LocalCluster;
-use crate::readiness::{CheckResults, Condition, Step, access, queues, records, setup, within};
+use crate::readiness::{CheckResults, Condition, Step, access, queues, records, setup, streams, within};
 use crate::source;
 use crate::timing::Timing;
 
@@ -219,6 +219,7 @@ impl Check<'_> {
         checks.fail(Condition::OpenTransactions, open);
         checks.fail(Condition::Offsets, unread);
         queues::look(source, here, &cluster, &names, &groups, checks).await;
+        streams::look(source, here, &cluster, &names, &groups, checks).await;
         access::look(source, &scope, &cluster, &names, &groups, checks).await;
         let readers =
             checks.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();

@@ -57,6 +57,8 @@ pub enum Condition {
     Stray,
     /// The queues have their settings and their dead-letter topics.
     Queues,
+    /// The streams groups can run here, and have their changelogs and repartition topics.
+    Streams,
     /// The topics that validate records have their schemas.
     Schemas,
     /// Share groups are carried whole.
@@ -77,7 +79,7 @@ pub enum Condition {
 
 /// Each condition with its name, the fault if it is unmet, and the remedy.
 #[rustfmt::skip]
-const TABLE: [(Condition, &str, &str, &str); 27] = [
+const TABLE: [(Condition, &str, &str, &str); 28] = [
     (Condition::Source, "source", "the source cannot be read",
         "Restore the connection, the login or the permission"),
     (Condition::Written, "written", "producers still write",
@@ -116,6 +118,8 @@ const TABLE: [(Condition, &str, &str, &str); 27] = [
         "Stop their producer, and produce them here, except those that `adopt return` has written and names"),
     (Condition::Queues, "queues", "queues would lack settings or their dead-letter topics",
         "Remove the cause, and mirror and promote a queue's topics together"),
+    (Condition::Streams, "streams", "Kafka Streams applications could not run here, or would lose their state",
+        "Remove the cause, and mirror and promote an application's internal topics with its sources"),
     (Condition::Schemas, "schemas", "topics validate records, and would refuse all without their schemas",
         "Add _schemas to the link's topics, or register the schemas here with the same ids"),
     (Condition::Deliveries, "deliveries", "share groups are not carried whole",

@@ -8,13 +8,17 @@ use millrace_metadata::config::*;
 use crate::source::Config;
 
 /// The limits, each with the relation of the source's value to ours in which the source is more generous.
-const LIMITS: [(BrokerKey<i64>, Ordering); 15] = [
+const LIMITS: [(BrokerKey<i64>, Ordering); 19] = [
     (CONNECTIONS_MAX_IDLE_MS, Greater),
     (GROUP_CONSUMER_MAX_SIZE, Greater),
     (GROUP_MAX_SESSION_TIMEOUT_MS, Greater),
     (GROUP_MAX_SIZE, Greater),
     (GROUP_MIN_SESSION_TIMEOUT_MS, Less),
     (GROUP_SHARE_MAX_SIZE, Greater),
+    (GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS, Greater),
+    (GROUP_STREAMS_MAX_SIZE, Greater),
+    (GROUP_STREAMS_MAX_STANDBY_REPLICAS, Greater),
+    (GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS, Less),
     (LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, Greater),
     (LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, Greater),
     (MESSAGE_MAX_BYTES, Greater),
@@ -27,13 +31,15 @@ const LIMITS: [(BrokerKey<i64>, Ordering); 15] = [
 ];
 
 /// The keys of which any other value matters. Mirrors have their own settings, so most concern only later topics.
-const DEFAULTS: [&Key; 10] = [
+const DEFAULTS: [&Key; 12] = [
     AUTO_CREATE_TOPICS_ENABLE.key,
     DEFAULT_COMPRESSION_TYPE.key,
     DELETE_TOPIC_ENABLE.key,
     GROUP_CONSUMER_SESSION_TIMEOUT_MS.key,
     GROUP_SHARE_DELIVERY_COUNT_LIMIT.key,
     GROUP_SHARE_RECORD_LOCK_DURATION_MS.key,
+    GROUP_STREAMS_NUM_STANDBY_REPLICAS.key,
+    GROUP_STREAMS_SESSION_TIMEOUT_MS.key,
     LOG_CLEANUP_POLICY.key,
     LOG_MESSAGE_TIMESTAMP_TYPE.key,
     LOG_RETENTION_BYTES.key,

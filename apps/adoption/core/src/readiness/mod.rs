@@ -8,6 +8,7 @@
 //! | `setup.rs` | topics, settings, ACLs and quotas |
 //! | `access.rs`, `limits.rs` | the logins, permissions and broker settings on which clients rely |
 //! | `queues.rs` | what queues and validation need besides their own topics |
+//! | `streams.rs` | the internal topics and the settings of streams groups |
 //! | `space.rs` | the bytes to copy, and the room for them |
 //! | `wait.rs` | the check before a group moves |
 
@@ -19,6 +20,7 @@ pub(crate) mod queues;
 pub(crate) mod records;
 pub(crate) mod setup;
 pub(crate) mod space;
+pub(crate) mod streams;
 mod wait;
 
 pub(crate) use self::checks::CheckResults;

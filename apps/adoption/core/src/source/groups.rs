@@ -14,13 +14,15 @@ use super::request::{ITEMS_PER_REQUEST, ask, check};
 use super::topics::{Cluster, confirm_coordinators, coordinators, known_to};
 use crate::error::{Error, Result};
 
-/// A consumer group of either protocol, or a share group.
+/// A consumer group of either protocol, a streams group, or a share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     /// The group id.
     pub id: String,
     /// Whether it is a share group.
     pub is_share: bool,
+    /// Whether it is a streams group (KIP-1071). Its offsets are those of a consumer group.
+    pub is_streams: bool,
     /// The broker that has listed the group.
     pub coordinator: i32,
     /// Whether the group has members. Kafka's list lacks this before version 2.6.
@@ -67,7 +69,14 @@ pub(crate) async fn confirmed_offsets(
     check("FindCoordinator", code, Operation::Describe, id)?;
     let topics = mirrors.iter().map(|topic| &*topic.name).collect();
     let reader = Reader { brokers, topics, named: Some(mirrors), require_stable: false };
-    let group = [Group { id: id.to_owned(), is_share, coordinator, has_members: None, offsets: Offsets::new() }];
+    let group = [Group {
+        id: id.to_owned(),
+        is_share,
+        is_streams: false,
+        coordinator,
+        has_members: None,
+        offsets: Offsets::new(),
+    }];
     let read =
         if is_share { reader.starts(coordinator, &group).await } else { reader.committed(coordinator, &group).await };
     let offsets = read?.pop().ok_or_else(|| Error::malformed("OffsetFetch", "a group is missing"))?.1?;
@@ -117,6 +126,7 @@ impl Reader<'_> {
         let groups = list.groups.iter().map(|row| Group {
             id: row.group_id.to_string(),
             is_share: &*row.protocol_type == "share",
+            is_streams: &*row.protocol_type == "streams",
             coordinator,
             has_members: (!row.group_state.is_empty()).then(|| !matches!(&*row.group_state, "Empty" | "Dead")),
             offsets: Offsets::new(),

@@ -13,20 +13,25 @@ use millrace_types::acl::Operation;
 
 use super::groups::Group;
 use super::request::{ITEMS_PER_REQUEST, ask, check, optional};
+use super::topologies::topologies;
 use crate::error::Result;
 
-/// The topics that the members of each group read. Only groups that show members have an entry.
+/// The topics that the members of each group read. Only groups that show members or a topology have an entry.
 type Subscriptions = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns each group with members, and each of `topics` that it reads.
 ///
 /// A group shows no subscriptions during a rebalance, or with a protocol that is unknown here. It then counts as a
-/// reader of the topics in which it has offsets.
+/// reader of the topics in which it has offsets. A streams group reads all topics of its topology, also the changelogs.
 pub async fn readers(brokers: &dyn Brokers, groups: &[Group], topics: &[&str]) -> Result<Vec<(String, String)>> {
     let topics: BTreeSet<&str> = topics.iter().copied().collect();
     let active: Vec<&Group> = groups.iter().filter(|group| group.has_members != Some(false)).collect();
     let mut known = Subscriptions::new();
-    let alike = active.chunk_by(|one, next| (one.coordinator, one.is_share) == (next.coordinator, next.is_share));
+    for (id, topology) in topologies(brokers, active.iter().copied()).await? {
+        known.insert(id, topology.topics().map(str::to_owned).collect());
+    }
+    let others: Vec<&Group> = active.iter().copied().filter(|group| !group.is_streams).collect();
+    let alike = others.chunk_by(|one, next| (one.coordinator, one.is_share) == (next.coordinator, next.is_share));
     for batch in alike.flat_map(|groups| groups.chunks(ITEMS_PER_REQUEST)) {
         let ids: Vec<GroupId> = batch.iter().map(|group| text(&group.id).into()).collect();
         if batch[0].is_share {

@@ -8,6 +8,7 @@ mod members;
 mod request;
 mod security;
 mod topics;
+mod topologies;
 mod transaction_log;
 mod transactions;
 
@@ -23,6 +24,7 @@ pub use self::security::{acls, create_acls, delete_acls, quotas, users};
 pub use self::topics::{
     Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, may_describe, sizes,
 };
+pub(crate) use self::topologies::topologies;
 pub(crate) use self::transaction_log::{logged_ids, open_ids};
 pub use self::transactions::committing;
 pub(crate) use self::transactions::{Ids, described_ids, hidden_ids};

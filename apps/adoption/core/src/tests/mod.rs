@@ -7,6 +7,7 @@ mod promotion;
 mod queues;
 mod readiness;
 mod standby;
+mod streams;
 mod sweep;
 mod transactions;
 mod world;
