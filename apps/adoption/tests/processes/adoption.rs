@@ -1,13 +1,13 @@
 //! Tests of `millrace adopt` between two clusters. `testing/checks/adoption.py` has those with Apache Kafka.
 
-use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, EndTxnRequest, FindCoordinatorRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
 use tempfile::tempdir;
 
 use crate::common::shell::{Shell, start};
 use crate::common::streams_app::{CHANGELOG, GROUP, INPUT, StreamsApp};
-use crate::common::{Broker, until};
+use crate::common::{Broker, text, until};
 
 /// Lets `here` follow a topic of three records, of which a group has read two.
 fn follow(source: &Shell, here: &Shell) {
@@ -168,4 +168,29 @@ fn a_streams_application_goes_on_with_its_offset_its_changelog_and_its_settings(
     app.stop();
     here.run("adopt return --all", 0);
     assert_eq!(StreamsApp::start(&old).position(), 3);
+}
+
+#[test]
+fn a_client_that_expects_the_source_is_served_after_the_end_of_the_link() {
+    let (_theirs, old, source) = start();
+    let (ours, new, here) = start();
+    let source_id = old.connect().call(&MetadataRequest::default(), 12).cluster_id.expect("an id").to_string();
+    let greet = |broker: &Broker, cluster: &str| {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("c"))
+            .with_client_software_version(text("1"))
+            .with_cluster_id(Some(text(cluster)))
+            .with_node_id(7);
+        ErrorCode::from_code(broker.connect().call(&request, 5).error_code)
+    };
+    assert_eq!(greet(&new, &source_id), ErrorCode::RebootstrapRequired);
+    follow(&source, &here);
+    here.run("adopt promote --all --still 1s", 0);
+    here.run("adopt end", 0);
+    assert_eq!(greet(&new, &source_id), ErrorCode::None);
+
+    new.kill();
+    let new = Broker::start(ours.path(), &[]);
+    assert_eq!(greet(&new, &source_id), ErrorCode::None);
+    assert_eq!(greet(&new, "other"), ErrorCode::RebootstrapRequired);
 }

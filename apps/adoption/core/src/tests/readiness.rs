@@ -197,6 +197,28 @@ fn the_plan_names_the_things_that_clients_would_notice() {
 }
 
 #[test]
+fn a_key_of_kafka_4_4_reaches_a_mirror_only_after_the_finalization_and_blocks_nothing() {
+    const KEY: &str = "max.decompressed.message.bytes";
+    for (value, is_carried) in [("2147483639", true), ("1000", false)] {
+        let world = World::new();
+        world.raise_level(4);
+        world.kafka.borrow_mut().configure(&[("cleanup.policy", "delete"), (KEY, value)]);
+        let has_key = || world.image().topic("out").unwrap().overrides.contains_key(KEY);
+        world.run(async {
+            world.pass(15).await;
+            let planned = plan(&world.kafka, &world, ".*".into()).await.unwrap();
+            assert!(!has_key() && !planned.unmet.iter().any(FailedCondition::blocks), "{planned:?}");
+            assert_eq!(planned.left_out.iter().any(|one| one.key == KEY), !is_carried);
+            assert_eq!(world.findings.borrow().errors, [""; 0]);
+            world.finalize();
+            world.pass(15).await;
+            assert_eq!(has_key(), is_carried);
+            promote_all(&world, false, &[]).await.unwrap();
+        });
+    }
+}
+
+#[test]
 fn the_first_acl_of_the_cluster_is_not_copied_unless_a_super_user_stays_in() {
     let of_cluster = Acl { resource_type: ResourceType::Cluster, ..fence_acl("kafka-cluster", FenceAcl::AllowAll) };
     let authorizer = ("authorizer.class.name", "standard");

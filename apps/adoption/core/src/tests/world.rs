@@ -84,7 +84,11 @@ impl World {
     }
 
     pub(super) fn finalize(&self) {
-        let entry = Entry::new(vec![Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL))]);
+        self.raise_level(FEATURE_LEVEL);
+    }
+
+    pub(super) fn raise_level(&self, level: u16) {
+        let entry = Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))]);
         apply(Arc::make_mut(&mut self.image.borrow_mut()), &entry).unwrap();
     }
 
