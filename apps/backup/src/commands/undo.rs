@@ -127,7 +127,7 @@ async fn restore_topic(
         await_topic(admin, &restore, pin!(sleep(Duration::from_secs(args.wait)))).await?;
     }
     connect.print(&json!(restore), || {
-        let TopicRestore { name, point, taken_at, partitions, groups, expired, .. } = &restore;
+        let TopicRestore { name, point, taken_at, partitions, groups, changelogs, expired, .. } = &restore;
         let verb = if args.dry_run { "would restore" } else { "restored" };
         let mut lines = vec![format!("{verb} {name} as of {} from point {}", time(*taken_at), point_id(point))];
         lines.extend(
@@ -139,11 +139,16 @@ async fn restore_topic(
         let ranges = partitions.iter().enumerate();
         lines.extend(ranges.map(|(number, one)| format!("  partition {number}: offsets {} to {}", one.start, one.end)));
         lines.extend((!groups.is_empty()).then(|| format!("  with the offsets of: {}", groups.join(", "))));
+        lines.extend(changelogs.iter().map(|name| format!("  {}", not_rewound(name))));
         lines.extend((*expired > 0).then(|| {
             format!("  retention may delete {expired} of these offsets at once; --config retention.ms=-1 keeps them")
         }));
         lines
     })
+}
+
+fn not_rewound(changelog: &str) -> String {
+    format!("not rewound {changelog}: restore it from the same point, or Kafka Streams keeps its later state")
 }
 
 async fn await_topic(admin: &Admin, restore: &TopicRestore, mut until: Pin<&mut Sleep>) -> Result<(), CliError> {
@@ -189,6 +194,8 @@ async fn restore_group(connect: &ConnectFlags, admin: &Admin, args: &GroupRestor
         let unchecked = done["unchecked"].as_array().into_iter().flatten();
         let risk = "if its log has lost records since the point, these offsets may skip newer ones";
         lines.extend(unchecked.map(|name| format!("not checked {}: {risk}", text(name))));
+        let changelogs = done["changelogs"].as_array().into_iter().flatten();
+        lines.extend(changelogs.map(|name| not_rewound(&text(name))));
         lines.extend(done["blocked_by"].as_str().map(str::to_owned));
         lines
     })

@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::broker::{Broker, missing, refusal};
+use super::changelogs::changelogs;
 use super::contents::is_same;
 
 /// The request for a group's earlier offsets, with either `point` or `before`.
@@ -44,6 +45,8 @@ pub struct GroupRestore {
     /// The topics whose logs cannot be compared with the point, as without tiering. If one has lost records since the
     /// point, its offsets may skip newer records.
     unchecked: Vec<String>,
+    /// The changelogs of Kafka Streams that belong to the group. They keep their present state.
+    changelogs: Vec<String>,
     /// The offsets.
     #[serde(flatten)]
     reset: ResetResult,
@@ -124,6 +127,7 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
         if group.is_share && !order.dry_run {
             resume(&caller, &id, offsets).await?;
         }
-        Ok(GroupRestore { point: path, skipped, unchecked, reset })
+        let changelogs = changelogs(&caller, &[id]);
+        Ok(GroupRestore { point: path, skipped, unchecked, changelogs, reset })
     })
 }

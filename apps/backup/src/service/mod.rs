@@ -1,6 +1,7 @@
 //! Backups, restore points, undos and the broker's part in a restore (`apps/backup/core/`).
 
 mod broker;
+mod changelogs;
 mod contents;
 pub(crate) mod continuity;
 mod group;

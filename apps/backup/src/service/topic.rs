@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broker::{Broker, missing, refusal};
+use super::changelogs::changelogs;
 use super::contents::{PointRange, is_same};
 
 /// The request for a topic as of a restore point. Without `point` and `before`, the newest one with the topic counts.
@@ -62,6 +63,9 @@ pub struct TopicRestore {
     pub partitions: Vec<PointRange>,
     /// The groups that get their offsets, as far as the user may describe them.
     pub groups: Vec<String>,
+    /// The changelogs of Kafka Streams that belong to these groups. They keep their present state.
+    #[serde(default)]
+    pub changelogs: Vec<String>,
     /// At least so many offsets are past the topic's retention, which deletes them again.
     pub expired: i64,
     /// Whether the request was only checked.
@@ -179,9 +183,10 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
             caller.changed(format!("began to restore topic {topic} {place} {name} from {point}"));
         }
         groups.retain(|id| caller.may(Operation::Describe, ResourceType::Group, id));
+        let changelogs = changelogs(&caller, &groups);
         let partitions =
             partitions.into_iter().map(|range| PointRange { start: range.start, end: range.end }).collect();
-        Ok(TopicRestore { name, point, taken_at, partitions, groups, expired, dry_run, epoch })
+        Ok(TopicRestore { name, point, taken_at, partitions, groups, changelogs, expired, dry_run, epoch })
     })
 }
 

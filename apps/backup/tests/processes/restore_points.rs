@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::common::cluster::Cluster;
 use crate::common::numbers::{PARTITIONS, TOPIC};
 use crate::common::site::{PROMPT, Site, TIERED, await_tiered, create};
+use crate::common::streams_app::{CHANGELOG, INPUT, StreamsApp};
 use crate::common::transactions::Writer;
 use crate::common::{Broker, until};
 
@@ -239,4 +240,26 @@ fn a_point_of_unknown_age_is_an_alarm_after_a_restart() {
     let old = site.start("old", &[]);
     until("the alarm", || old.http("GET", "/api/v1/cluster/health", "").1.contains("point is unknown").then_some(()));
     assert!(old.metric("millrace_restore_point_age_seconds") > old.metric("millrace_restore_point_max_age_seconds"));
+}
+
+#[test]
+fn a_streams_application_goes_on_in_the_restored_cluster() {
+    let site = Site::new();
+    let old = site.start("old", &["remote.backup.all.enable=true"]);
+    site.ok(&old, "backup create");
+    create(&old, INPUT, 1, &[]);
+    assert_eq!(old.connect().produce(INPUT, 0, &["a", "b", "c"]), Ok(0));
+    let mut app = StreamsApp::start(&old);
+    assert_eq!(site.run(&old, &format!("produce {CHANGELOG}"), "state\n").0, 0);
+    app.commit(2);
+    app.set_standbys("1");
+    site.ok(&old, "backup create");
+    site.await_backup("old", "streams.num.standby.replicas");
+    old.kill();
+
+    let new = site.start("new", &[]);
+    site.ok(&new, "restore --from ./store");
+    let mut app = StreamsApp::start(&new);
+    assert_eq!((app.position(), app.standbys()), (2, "1".to_owned()));
+    assert_eq!(site.records(&new, CHANGELOG).len(), 1);
 }

@@ -10,6 +10,7 @@ use crate::admin_login::{Http, root, settings};
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::shell::Shell;
 use crate::common::site::{Site, TIERED, create};
+use crate::common::streams_app::{CHANGELOG, GROUP, INPUT, StreamsApp};
 use crate::common::{Broker, DEADLINE, commit, until};
 
 /// Only commands and new topics cause points.
@@ -112,6 +113,30 @@ fn a_group_returns_to_its_offsets_except_in_a_topic_that_was_created_again() {
     site.ends(&broker, "group restore g --point first --topic again", 5, "were deleted");
     site.ends(&broker, "group restore absent --point first", 4, "no such offsets");
     site.ends(&broker, "topic delete again", 0, "cannot be undone");
+}
+
+#[test]
+fn a_streams_group_gets_its_offsets_back_and_its_changelog_is_named() {
+    let site = Site::new();
+    let broker = site.start("c", &[RARELY]);
+    create(&broker, INPUT, 1, &[TIERED]);
+    assert_eq!(broker.connect().produce(INPUT, 0, &["a", "b", "c"]), Ok(0));
+    let mut app = StreamsApp::start(&broker);
+    app.commit(2);
+    site.ok(&broker, "backup create --name first");
+    app.commit(3);
+    let warning = format!("not rewound {CHANGELOG}");
+    let restore_group = format!("group restore {GROUP} --point first");
+    site.ends(&broker, &restore_group, 5, "has a member");
+    app.stop();
+    assert!(site.ends(&broker, &restore_group, 0, "-0: 3 -> 2").contains(&warning));
+
+    let mut app = StreamsApp::start(&broker);
+    assert_eq!(app.position(), 2);
+    app.commit(3);
+    app.stop();
+    site.ends(&broker, &format!("topic restore {INPUT} --point first --replace"), 0, &warning);
+    assert_eq!(StreamsApp::start(&broker).position(), 2);
 }
 
 #[test]

@@ -45,9 +45,10 @@ export function restoreTopic(point, { name, deleted }) {
     },
   }).catch(withoutFlags);
   const check = async (values) => {
-    const { partitions, groups, expired } = await order(values, true);
+    const { partitions, groups, changelogs, expired } = await order(values, true);
     return `This restores ${plural(offsetsIn(partitions), "offset")}, and moves ${plural(groups.length, "group")}.` +
-      (expired ? ` Retention deletes ${plural(expired, "offset")} at once.` : "");
+      (expired ? ` Retention deletes ${plural(expired, "offset")} at once.` : "") +
+      (changelogs?.length ? ` ${notRewound(changelogs)}` : "");
   };
   openForm({
     title: `Restore ${name}`,
@@ -83,12 +84,17 @@ class Unchecked extends Component {
   }
 }
 
+function notRewound(changelogs) {
+  return `Kafka Streams keeps its later state in ${changelogs.join(", ")}.`;
+}
+
 export function restoreGroup(point, { id, topics }) {
   const order = ({ topic }, isDry) => ask(at`groups/${id}/restore`,
     { method: "POST", body: { point: point.path, topic: topic || null, dry_run: isDry } });
   const preview = async (values) => {
-    const { offsets, blocked_by: obstacle } = await order(values, true);
+    const { offsets, changelogs, blocked_by: obstacle } = await order(values, true);
     const moves = offsets.map((one) => `${one.topic}-${one.partition}: ${one.old ?? "none"} → ${one.offset}`);
+    if (changelogs?.length) moves.push(notRewound(changelogs));
     return [...moves, ...(obstacle ? [capitalized(obstacle)] : [])].map((line) => [line, h("br")]);
   };
   const skipped = point.topics.filter(({ name, deleted }) => deleted && topics.includes(name)).map(({ name }) => name);
