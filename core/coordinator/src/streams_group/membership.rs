@@ -1,5 +1,6 @@
 //! Admits, replaces and removes members, and runs their timeouts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_types::ErrorCode;
@@ -52,7 +53,8 @@ impl StreamsGroup {
     /// Checks the member id and the epoch of a member that has already joined, and returns the id.
     fn sender(&self, request: &StreamsHeartbeat) -> Result<Arc<str>, Refusal> {
         let current = self.find(&request.member_id, request.instance_id.as_ref())?;
-        if current.accepts(request.epoch, request.owned.as_ref(), self.heard.get(&request.member_id)) {
+        let owned = request.owned.as_ref().map(|owned| current.with_missed_promotions(owned, &BTreeSet::new()));
+        if current.accepts(request.epoch, owned.as_ref(), self.heard.get(&request.member_id)) {
             return Ok(request.member_id.clone());
         }
         let text = format!("The member epoch is {}, not {}. The member must join again.", current.epoch, request.epoch);

@@ -125,8 +125,10 @@ impl StreamsGroup {
             let own_copies = count * (1 + standbys);
             let list = id.len() + LIST_BYTES;
             copies += own_copies;
-            // A member has each task once, in one of four lists: active or standby, and assigned or being revoked.
-            one_record += count * TASK_RECORD_BYTES + count.min(4) * list;
+            // A member has four lists: active or standby, and assigned or being revoked. A task is in two of them while
+            // it becomes a standby.
+            let entries = if standbys > 0 { 2 * count } else { count };
+            one_record += entries * TASK_RECORD_BYTES + entries.min(4) * list;
             all_records += 2 * (own_copies * TASK_RECORD_BYTES + own_copies.min(2 * self.members.len()) * list);
         }
         let added = copies.saturating_sub(self.targets.values().map(BTreeSet::len).sum());

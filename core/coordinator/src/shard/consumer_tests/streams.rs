@@ -153,6 +153,37 @@ fn a_thread_waits_until_its_process_has_closed_the_standby_task() {
 }
 
 #[test]
+fn a_task_changes_its_role_in_one_response() {
+    let mut stage = Stage::for_streams(|config| config.streams.standbys = 1);
+    stage.told(join("x", "p"));
+    assert_eq!(stage.told(join("y", "q")), "3: s0 s1");
+    assert_eq!(stage.told(beat("x", 2)), "2: a0 a1 s2 s3");
+    assert_eq!(stage.told(beat("y", 3)), "3: -", "x has not closed its active tasks yet");
+    stage.told(running("x", 2, &[0, 1]));
+    let before = stage.stream(beat("y", 3)).unwrap().tasks.unwrap();
+
+    stage.told(beat("x", -1));
+    assert_eq!(stage.told(beat("y", 3)), "4: a0 a1 a2 a3");
+    let has_missed_it = StreamsHeartbeat { owned: Some(before.into_iter().collect()), ..beat("y", 3) };
+    assert_eq!(stage.told(has_missed_it), "4: a0 a1 a2 a3");
+}
+
+#[test]
+fn a_standby_task_runs_until_the_active_one_is_free() {
+    let mut stage = Stage::for_streams(|config| config.streams.standbys = 1);
+    stage.told(join("x", "p"));
+    stage.told(join("y", "q"));
+    stage.told(running("x", 2, &[0, 1]));
+    assert_eq!(stage.told(beat("y", 3)), "3: a2 a3 s0 s1");
+
+    stage.set_topic("a", 2);
+    stage.set_topic("log", 2);
+    assert_eq!(stage.told(running("y", 3, &[])), "4: s0 s1", "x still has the active task 1");
+    assert_eq!(stage.told(running("x", 3, &[0])), "4: a0 s1");
+    assert_eq!(stage.told(beat("y", 4)), "4: a1 s0");
+}
+
+#[test]
 fn tasks_without_state_have_no_standby() {
     let mut stage = Stage::for_streams(|config| config.streams.standbys = 1);
     stage.told(join_with("x", topology(vec![reading(&["a"])])));

@@ -26,6 +26,18 @@ struct Thread {
     reports: bool,
 }
 
+impl Thread {
+    /// A standby task becomes active at once. An active task becomes a standby only when the thread closes it.
+    fn start_tasks(&mut self) {
+        for task in &self.told {
+            if !self.running.contains(&task.with_role(Role::Active)) {
+                self.running.remove(&task.with_role(Role::Standby));
+                self.running.insert(task.clone());
+            }
+        }
+    }
+}
+
 struct Walk {
     stage: Stage,
     threads: [Thread; THREADS.len()],
@@ -77,7 +89,7 @@ impl Walk {
             thread.epoch = result.epoch;
             if let Some(tasks) = result.tasks {
                 thread.told = tasks.into_iter().collect();
-                thread.running.extend(thread.told.iter().cloned());
+                thread.start_tasks();
             }
         }
     }
