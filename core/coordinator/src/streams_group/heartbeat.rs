@@ -19,7 +19,7 @@ const MAX_TAGS: usize = 32;
 
 /// Checks the parts of a request that depend neither on the group nor on the cluster's topics.
 pub(crate) fn check_heartbeat(request: &StreamsHeartbeat) -> Result<(), Refusal> {
-    let is_empty = |text: &Option<Arc<str>>| text.as_deref() == Some("");
+    let is_empty = |text: &Option<Arc<str>>| text.as_deref().is_some_and(|text| text.trim().is_empty());
     let is_joining = request.epoch == 0;
     let required = [&request.group, &request.member_id, &request.client_id, &request.client_host];
     let optional = [&request.instance_id, &request.rack, &request.process_id].into_iter().flatten();
@@ -27,8 +27,8 @@ pub(crate) fn check_heartbeat(request: &StreamsHeartbeat) -> Result<(), Refusal>
     let tags = request.tags.iter().flat_map(|tags| tags.keys().chain(tags.values()));
     let mut texts = required.into_iter().chain(optional).chain(host).chain(tags);
     let faults = [
-        (request.group.is_empty(), "The group id is empty."),
-        (request.member_id.is_empty(), "The member id is empty."),
+        (request.group.trim().is_empty(), "The group id is empty."),
+        (request.member_id.trim().is_empty(), "The member id is empty."),
         (is_empty(&request.instance_id), "The instance id is empty."),
         (is_empty(&request.rack), "The rack id is empty."),
         (texts.any(|text| text.len() > MAX_STRING_BYTES), "A string is longer than 32767 bytes."),

@@ -149,7 +149,9 @@ fn copartition(
         let fixed = topics.iter().filter(|topic| topic.partitions > 0);
         deciding.extend(fixed.map(|topic| (&*topic.name, topic.partitions)));
     }
-    let widest = || topics.iter().filter_map(|topic| repartitions.get(&topic.name).copied()).max();
+    // Repartition topics that exist keep their count, so such a join goes on after its sources have grown.
+    let count_of = |name: &str| existing(name).or_else(|| repartitions.get(name).copied());
+    let widest = || topics.iter().filter_map(|topic| count_of(&topic.name)).max();
     let Some(count) = deciding.values().next().copied().or_else(widest) else { return Ok(()) };
     if deciding.values().any(|other| *other != count) {
         let list: Vec<String> = deciding.iter().map(|(name, count)| format!("{name}={count}")).collect();

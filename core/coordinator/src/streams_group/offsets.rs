@@ -19,7 +19,8 @@ impl StreamsGroup {
         if request.generation < 0 && !self.has_members() {
             return Ok(());
         }
-        let current = self.find(&request.member_id, request.instance_id.as_ref())?;
+        // As in Kafka, the previous process of a static member is unknown here, and not fenced.
+        let current = self.find(&request.member_id, None)?;
         // `OffsetCommit` 9 introduced both member epochs and the error for a missing group.
         if !request.knows_missing_group {
             return Err(ErrorCode::UnsupportedVersion);

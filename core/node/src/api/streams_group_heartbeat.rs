@@ -140,11 +140,13 @@ fn note_creation(beat: &mut StreamsHeartbeatResult, result: CommandResult) {
         Ok(_) | Err(ItemError { code: ErrorCode::TopicAlreadyExists, .. }) => None,
         Err(ItemError { message, .. }) => Some(format!("{name} ({message})")),
     });
-    let failures: Vec<String> = failures.take(EXPLAINED_TOPICS).collect();
-    if failures.is_empty() {
+    let failures: Vec<String> = failures.collect();
+    let (explained, others) = failures.split_at(failures.len().min(EXPLAINED_TOPICS));
+    if explained.is_empty() {
         beat.interval = beat.interval.min(AFTER_CREATION);
     } else {
-        explain(beat, &format!("Creation failed: {}.", failures.join(", ")));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        explain(beat, &format!("Creation failed: {}{more}.", explained.join(", ")));
     }
 }
 

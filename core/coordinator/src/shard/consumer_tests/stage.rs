@@ -153,19 +153,23 @@ impl Stage {
     }
 
     pub(super) fn commit(&mut self, member: &str, epoch: i32, partition: i32) -> ErrorCode {
-        let offset =
-            CommitOffset { partition, offset: 7, leader_epoch: -1, metadata: "".into(), commit_timestamp: None };
-        let commit = CommitOffsets {
-            group: "g".into(),
-            member_id: member.into(),
-            instance_id: None,
-            generation: epoch,
-            retention: None,
-            knows_missing_group: true,
-            topics: vec![CommitTopic { name: "a".into(), partitions: vec![offset] }],
-        };
+        let commit = commit_of(member, epoch, partition);
         let GroupResponse::Commit(topics) = self.ask(GroupRequest::Commit(commit)) else { panic!("no commit") };
         topics[0].partitions[0].1
+    }
+}
+
+/// A commit for one partition of `a`.
+pub(super) fn commit_of(member: &str, epoch: i32, partition: i32) -> CommitOffsets {
+    let offset = CommitOffset { partition, offset: 7, leader_epoch: -1, metadata: "".into(), commit_timestamp: None };
+    CommitOffsets {
+        group: "g".into(),
+        member_id: member.into(),
+        instance_id: None,
+        generation: epoch,
+        retention: None,
+        knows_missing_group: true,
+        topics: vec![CommitTopic { name: "a".into(), partitions: vec![offset] }],
     }
 }
 

@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::ErrorCode;
+use millrace_types::{ErrorCode, Producer, TransactionFlow, VerificationToken};
 
 use super::migration;
-use super::stage::{Stage, full};
+use super::stage::{Stage, commit_of, full};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::streams::{
     Copartition, DescribedStreamsGroup, Endpoint, InternalTopic, Role, StatusCode, StreamsHeartbeat,
     StreamsHeartbeatResult, StreamsState, Subtopology, Task, Topology,
 };
-use crate::{GroupConfig, GroupPools, GroupRequest, GroupResponse, GroupType};
+use crate::{
+    CommitInTransaction, CommitOffsets, DeleteOffsets, FetchOffsets, GroupConfig, GroupPools, GroupRequest,
+    GroupResponse, GroupType, TopicPartitions,
+};
 
 impl Stage {
     /// A stage without delays for streams groups, on which the topics of [`counting`] exist.
@@ -206,6 +209,73 @@ fn an_old_epoch_may_commit_only_for_tasks_that_the_member_has_kept() {
 }
 
 #[test]
+fn a_transaction_commits_by_the_epochs_of_the_tasks() {
+    let mut stage = revoking();
+    stage.told(running("x", 2, &[0, 1]));
+    let mut stage_offset = |member: &str, partition: i32, knows_group_errors: bool| {
+        let request = CommitInTransaction {
+            commit: CommitOffsets { instance_id: Some("other".into()), ..commit_of(member, 2, partition) },
+            producer: Producer { id: 7, epoch: 0 },
+            verified: VerificationToken { leader_epoch: 1, log_end: 0, flow: TransactionFlow::V2 },
+            connection: None,
+            knows_group_errors,
+        };
+        let token = stage.send(GroupRequest::CommitInTransaction(request));
+        // The reply to an accepted commit waits for its write.
+        let reply = stage.replies.remove(&token)?;
+        let GroupResponse::Commit(topics) = reply else { panic!("{reply:?}") };
+        Some(topics[0].partitions[0].1)
+    };
+    assert_eq!(stage_offset("x", 3, true), Some(ErrorCode::StaleMemberEpoch));
+    assert_eq!(stage_offset("x", 3, false), Some(ErrorCode::IllegalGeneration));
+    assert_eq!(stage_offset("z", 0, true), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(stage_offset("x", 0, true), None);
+}
+
+#[test]
+fn a_member_fetches_offsets_only_in_its_current_epoch() {
+    let mut stage = revoking();
+    let mut refusal = |member: Option<(&str, i32)>| {
+        let member = member.map(|(id, epoch)| (Arc::from(id), epoch));
+        let request = FetchOffsets { group: "g".into(), topics: None, require_stable: false, member };
+        let GroupResponse::Failed(error) = stage.ask(GroupRequest::Fetch(request)) else { return None };
+        Some(error)
+    };
+    assert_eq!(refusal(None), None);
+    assert_eq!(refusal(Some(("y", 3))), None);
+    assert_eq!(refusal(Some(("y", 2))), Some(ErrorCode::StaleMemberEpoch));
+    assert_eq!(refusal(Some(("z", 3))), Some(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn the_offsets_of_a_source_are_deleted_or_expire_only_without_members() {
+    let mut stage = Stage::for_streams(|config| {
+        config.offsets_retention = Duration::from_secs(10);
+        config.offsets_retention_check_interval = Duration::from_secs(1);
+    });
+    let delete = |stage: &mut Stage| {
+        let topics = vec![TopicPartitions { name: "a".into(), partitions: vec![0] }];
+        let response = stage.ask(GroupRequest::DeleteOffsets(DeleteOffsets { group: "g".into(), topics }));
+        let GroupResponse::DeleteOffsets(topics) = response else { panic!("{response:?}") };
+        topics[0].partitions[0].1
+    };
+    stage.told(join("x", "p"));
+    stage.commit("x", 2, 0);
+    stage.commit("x", 2, 1);
+    stage.pass(20_000);
+    assert_eq!(delete(&mut stage), ErrorCode::GroupSubscribedToTopic);
+    assert_eq!(stage.shard.offsets(), 2);
+
+    stage.told(beat("x", -1));
+    assert_eq!(delete(&mut stage), ErrorCode::None);
+    stage.pass(9_000);
+    assert_eq!(stage.shard.offsets(), 1, "the retention begins when the last member leaves");
+    stage.pass(2_000);
+    stage.restart();
+    assert!(stage.shard.is_empty());
+}
+
+#[test]
 fn a_new_coordinator_shows_the_same_group_before_any_heartbeat() {
     let mut stage = Stage::for_streams(|config| config.streams.standbys = 2);
     let endpoint = Some(Endpoint { host: "h".into(), port: 50_000 });
@@ -304,6 +374,20 @@ fn joined_topics_need_equally_many_partitions() {
 }
 
 #[test]
+fn a_join_of_repartition_topics_goes_on_when_their_source_grows() {
+    let write = Subtopology { repartition_sinks: vec!["l".into(), "r".into()], ..reading(&["a"]) };
+    let read = Subtopology {
+        repartition_sources: vec![internal("l", 0), internal("r", 0)],
+        copartitions: vec![Copartition { sources: vec![], repartition_sources: vec![0, 1] }],
+        ..reading(&[])
+    };
+    let mut stage = Stage::for_streams(|_| {});
+    stage.set_topic("l", 2);
+    stage.set_topic("r", 2);
+    assert_eq!(stage.told(join_with("x", topology(vec![write, read]))), "2: a0 a1 a2 a3 a0 a1");
+}
+
+#[test]
 fn counts_are_derived_through_a_cycle_and_against_the_order_of_the_ids() {
     let relay = |from: &str, to: &str, sources: &[&str]| Subtopology {
         repartition_sources: vec![internal(from, 0)],
@@ -331,6 +415,7 @@ fn a_refused_join_leaves_nothing_behind() {
         StreamsHeartbeat { owned: None, ..join("x", "p") },
         StreamsHeartbeat { epoch: 1, ..join("x", "p") },
         join("", "p"),
+        join(" ", "p"),
         beat("x", -2),
     ] {
         assert_eq!(stage.stream(request), Err(ErrorCode::InvalidRequest));

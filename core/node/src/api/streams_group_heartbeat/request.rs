@@ -38,6 +38,9 @@ pub(super) fn read(cx: &Context<'_>, request: &StreamsGroupHeartbeatRequest) -> 
 
 fn owned(request: &StreamsGroupHeartbeatRequest) -> Result<Option<BTreeSet<Task>>, Refusal> {
     let (active, standby) = match (&request.active_tasks, &request.standby_tasks, &request.warmup_tasks) {
+        (_, _, Some(warmups)) if request.member_epoch == 0 && !warmups.is_empty() => {
+            return Err(Refusal::new(ErrorCode::InvalidRequest, "A joining member must send empty lists of tasks."));
+        }
         (Some(active), Some(standby), Some(_)) => (active, standby),
         (None, None, None) => return Ok(None),
         _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "A member must send all lists of tasks, or none.")),

@@ -1,6 +1,6 @@
 //! The APIs of streams groups (KIP-1071), and the creation of their internal topics.
 
-use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};
+use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TaskIds, TopicInfo, Topology};
 use millrace_types::acl::{Operation, Permission, ResourceType};
 
 use super::*;
@@ -111,6 +111,7 @@ fn unusable_requests_are_refused() {
         (reading("a b"), ErrorCode::StreamsInvalidTopology),
         (joining(counting().with_source_topic_regex(vec![string("t.*")])), ErrorCode::InvalidRequest),
         (joining(counting()).with_warmup_tasks(None), ErrorCode::InvalidRequest),
+        (joining(counting()).with_warmup_tasks(Some(vec![TaskIds::default()])), ErrorCode::InvalidRequest),
     ] {
         assert_eq!(apis.ask(0, &request).error_code, error.code(), "{request:?}");
     }
