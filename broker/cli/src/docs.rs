@@ -75,8 +75,8 @@ mod tests {
 
     use super::*;
 
-    /// The highest API key in Kafka 4.3.
-    const HIGHEST: i16 = 92;
+    /// The highest API key in Kafka 4.4.
+    const HIGHEST: i16 = 93;
 
     /// The API keys in the first column of a row: `1`, `1, 2` or `1 to 3, 5`. A column with other text has none.
     fn keys(row: &str) -> Vec<i16> {

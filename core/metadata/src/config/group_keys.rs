@@ -12,6 +12,8 @@ use super::typed::{BrokerKey, GroupKey, keys, of};
 
 const OFFLOAD: &str = "Has no effect: the coordinator computes assignments on its own thread.";
 
+const WARM_UP: &str = "Has no effect: a streams group has no warm-up tasks.";
+
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
 }
@@ -99,9 +101,14 @@ keys! {
         "How many jobs a share consumer of a queue may hold, however fast it is. With 1, no job waits in its buffer.");
     SHARE_WORKER_MAX_LOCK_MS: i64 = millis("share.worker.max.lock.ms", [21_600_000, 1_000, INT], &[],
         "How long the heartbeats of a queue's worker keep the lock of a job at most.");
+    STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 = key("streams.acceptable.recovery.lag",
+        Kind::Long(range(10_000, 0, i64::MAX)), WARM_UP);
     STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = millis("streams.assignment.interval.ms",
         [1_000, 0, INT], &[of(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS)],
         "Shortest time between two assignments of a streams group.");
+    STREAMS_ASSIGNOR_NAME: String = key("streams.assignor.name", Kind::Text(Some("sticky"), Valid::OneOf(&["sticky"])),
+        "The assignor of a streams group.").synonyms(&[of_kafka("group.streams.assignors")]);
+    STREAMS_ASSIGNOR_OFFLOAD_ENABLE: bool = key("streams.assignor.offload.enable", Kind::Boolean(true), OFFLOAD);
     STREAMS_HEARTBEAT_INTERVAL_MS: i64 = millis("streams.heartbeat.interval.ms",
         [5_000, 1, INT], &[of(GROUP_STREAMS_HEARTBEAT_INTERVAL_MS)],
         "Interval at which members of a streams group send heartbeats.");
@@ -111,9 +118,15 @@ keys! {
     STREAMS_NUM_STANDBY_REPLICAS: i64 = count("streams.num.standby.replicas",
         [0, 0, INT], &[of(GROUP_STREAMS_NUM_STANDBY_REPLICAS)],
         "Number of standby copies of each task with state in a streams group.");
+    STREAMS_NUM_WARMUP_REPLICAS: i64 = count("streams.num.warmup.replicas", [2, 0, 20], &[], WARM_UP);
+    STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> = key("streams.rack.aware.assignment.tags",
+        Kind::List("", Valid::Any), "Has no effect: standby tasks are placed without regard to client tags.")
+        .synonyms(&[of_kafka("group.streams.rack.aware.assignment.tags")]);
     STREAMS_SESSION_TIMEOUT_MS: i64 = millis("streams.session.timeout.ms",
         [45_000, 1, INT], &[of(GROUP_STREAMS_SESSION_TIMEOUT_MS)],
         "Time without a heartbeat after which a member is removed from a streams group.");
+    STREAMS_TASK_OFFSET_INTERVAL_MS: i64 = millis("streams.task.offset.interval.ms", [60_000, 15_000, INT], &[],
+        "Has no effect: the offsets that the members of a streams group report for their tasks are ignored.");
 }
 
 /// Looks up a group configuration key by name.

@@ -54,7 +54,8 @@ const REASONS: &[(&str, &str)] = &[
     ("group.coordinator.", GROUPS),
     ("group.share.enable", GROUPS),
     ("group.share.", "a share group has one assignor, and is assigned as soon as it changes"),
-    ("group.streams.", "a streams group has one assignor, and no warm-up tasks"),
+    ("group.streams.topology.description.plugin.class", CLASSES),
+    ("group.streams.", "a streams group has one assignor, which ignores client tags and assigns no warm-up tasks"),
     ("host.name", REMOVED),
     ("initial.broker.registration.timeout.ms", CONTROLLER),
     ("inter.broker.listener.name", CLUSTER),
@@ -70,7 +71,9 @@ const REASONS: &[(&str, &str)] = &[
     ("log.message.downconversion.enable", REMOVED),
     ("log.message.format.version", REMOVED),
     ("log.message.timestamp.difference.max.ms", REMOVED),
+    ("log.remote.copy.lag.", "a segment is copied as soon as it is sealed"),
     ("max.connections.per.ip.overrides", "max.connections.per.ip applies to every address"),
+    ("max.decompressed.message.bytes", "single records have no limit; message.max.bytes limits the compressed batch"),
     ("metadata.", "the metadata are in the data directory and are maintained automatically"),
     ("metric.reporters", METRICS),
     ("metrics.", METRICS),
@@ -149,7 +152,7 @@ mod tests {
     use super::*;
     use crate::config::broker_key;
 
-    /// Every key of a broker of Kafka 4.3, as its DescribeConfigs lists them.
+    /// Every key of a broker of Kafka 4.4, as its DescribeConfigs lists them.
     const KEYS: &str = include_str!("kafka_keys.txt");
 
     #[test]

@@ -20,7 +20,10 @@ use millrace_types::ErrorCode;
 
 use super::key::{Key, Kind, Scope, Unit, list, optional};
 use super::layers::Layers;
-use super::{CLEANUP_POLICY, INTERNAL_SEGMENT_BYTES, RETENTION_BYTES, SEGMENT_BYTES, topic_key};
+use super::{
+    CLEANUP_POLICY, INTERNAL_SEGMENT_BYTES, MAX_DECOMPRESSED_MESSAGE_BYTES, REMOTE_COPY_LAG_BYTES, REMOTE_COPY_LAG_MS,
+    RETENTION_BYTES, SEGMENT_BYTES, topic_key,
+};
 use crate::item_error::{ItemError, Outcome};
 use crate::name::check_topic_name;
 
@@ -34,6 +37,10 @@ pub(crate) const PARTITIONS: &Key = &Key::new("partitions", COUNT, Scope::Topic,
 pub(crate) const REPLICAS: &Key = &Key::new("replicas", COUNT, Scope::Topic, "");
 const TOTAL: &Key = &Key::new("total.partitions", COUNT, Scope::Topic, "");
 const DELETION: &Key = &Key::new("deletion", Kind::Boolean(true), Scope::Topic, "");
+
+/// The keys of topics that have only one value, or no effect. A broker below feature level 5 does not know them, and
+/// would drop all rules if one named such a key.
+const UNBOUNDED: [&str; 3] = [MAX_DECOMPRESSED_MESSAGE_BYTES.name, REMOTE_COPY_LAG_BYTES.name, REMOTE_COPY_LAG_MS.name];
 
 type Overrides = BTreeMap<String, String>;
 
@@ -125,6 +132,9 @@ impl Bound {
         let own = [PARTITIONS, REPLICAS, TOTAL, DELETION].into_iter().find(|key| key.name == name.trim());
         let subject = own.or_else(|| topic_key(name.trim()));
         let subject = subject.ok_or("name partitions, total.partitions, replicas, deletion or a key of topics")?;
+        if UNBOUNDED.contains(&subject.name) {
+            return Err("this key has no effect, and needs no bound".to_owned());
+        }
         let read = |text: &str| subject.read(text).map_err(|error| error.to_string());
         let end = |text: &str, open: i64| match text.trim() {
             "" => Ok(open),

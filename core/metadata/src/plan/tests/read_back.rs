@@ -199,10 +199,30 @@ fn the_keys_of_kafka_4_4_take_no_value_that_needs_a_missing_feature_and_wait_for
     for pair in ["max.decompressed.message.bytes=1000", "remote.copy.lag.bytes=-2", "remote.copy.lag.ms=-1"] {
         assert!(set(&mut cluster, "t", pair).unwrap_err().contains("Invalid value"), "{pair}");
     }
-    let operation = ConfigOperation::Replace(listed(&pairs("share.assignor.offload.enable=false")));
-    let resources = vec![ResourceChange { resource: ConfigResource::Group("g".into()), operation }];
-    let result = at_level(4, &[]).run(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
-    assert!(format!("{result:?}").contains("finalize"), "{result:?}");
+    for pair in [
+        "share.assignor.offload.enable=false",
+        "streams.acceptable.recovery.lag=0",
+        "streams.assignor.name=sticky",
+        "streams.assignor.offload.enable=false",
+        "streams.num.warmup.replicas=20",
+        "streams.rack.aware.assignment.tags=zone,rack",
+        "streams.task.offset.interval.ms=15000",
+    ] {
+        let resource = ConfigResource::Group("g".into());
+        replace(&mut cluster, &resource, &pairs(pair));
+        let resources = vec![ResourceChange { resource, operation: ConfigOperation::Replace(listed(&pairs(pair))) }];
+        let result = at_level(4, &[]).run(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+        assert!(format!("{result:?}").contains("finalize"), "{result:?}");
+    }
+}
+
+#[test]
+fn no_topic_rule_names_a_key_that_an_earlier_release_cannot_parse() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    for bound in ["max.decompressed.message.bytes=1..", "remote.copy.lag.bytes=1..", "remote.copy.lag.ms=0"] {
+        let refusal = set(&mut cluster, "", &format!("topic.rules=*:{bound}")).unwrap_err();
+        assert!(refusal.contains("needs no bound"), "{refusal}");
+    }
 }
 
 #[test]
