@@ -50,6 +50,8 @@ pub struct StreamsSettings {
     pub standbys: usize,
     /// The maximum number of members of one group.
     pub max_size: usize,
+    /// Whether heartbeats come sooner while a member waits for a change. Kafka keeps their interval.
+    pub shortens_heartbeats: bool,
 }
 
 /// Kafka's `group.share.*` settings, for share groups (KIP-932).
@@ -200,6 +202,7 @@ impl Default for GroupConfig {
                 initial_delay: Duration::from_secs(3),
                 standbys: 0,
                 max_size: usize::MAX,
+                shortens_heartbeats: true,
             },
             share: ShareSettings {
                 session_timeout: Duration::from_secs(45),

@@ -179,6 +179,7 @@ fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
         initial_delay: millis(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
         standbys: usize::try_from(config.get(GROUP_STREAMS_NUM_STANDBY_REPLICAS)).unwrap_or(0),
         max_size: usize::try_from(config.get(GROUP_STREAMS_MAX_SIZE)).unwrap_or(0),
+        shortens_heartbeats: !config.fidelity().removes(Difference::StreamsRebalance),
     }
 }
 

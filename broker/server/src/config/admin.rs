@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
 use millrace_metadata::config::{
     ADMIN_LISTENER, ADMIN_OPEN, ADMIN_SECURITY_PROTOCOL, BrokerConfig, BrokerKey, GROUP_INITIAL_REBALANCE_DELAY_MS,
-    MONITORING_LISTENER,
+    GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS, MONITORING_LISTENER,
 };
 use millrace_types::SecurityProtocol;
 
@@ -12,19 +12,23 @@ use super::layers::{Origin, Values};
 use super::logins::{ADMIN_LISTENER_NAME, demands_login};
 use crate::error::StartError;
 
+/// The delays of a group's first assignment, which the flag `--dev` removes.
+pub(super) const INITIAL_DELAYS: [&str; 2] =
+    [GROUP_INITIAL_REBALANCE_DELAY_MS.name, GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS.name];
+
 /// Moves the default of `admin.listener` to every interface, if `admin.open` is set. The flag `--dev` also removes
 /// the default delay of a group's first rebalance.
 pub(super) fn imply_open(values: &mut Values) {
     let flag = "flag --dev";
-    let delay = GROUP_INITIAL_REBALANCE_DELAY_MS.name;
-    if values.location(ADMIN_OPEN.name) == Some(flag) && values.location(delay).is_none() {
-        values.set(delay, "0", flag.to_owned(), Origin::Flag);
+    for delay in INITIAL_DELAYS {
+        if values.location(ADMIN_OPEN.name) == Some(flag) && values.location(delay).is_none() {
+            values.set(delay, "0", flag.to_owned(), Origin::Flag);
+        }
     }
-    let Some(open) =
-        values.known.get(ADMIN_OPEN.name).filter(|_| values.location(ADMIN_LISTENER.name).is_none()).cloned()
-    else {
+    if values.location(ADMIN_LISTENER.name).is_some() {
         return;
-    };
+    }
+    let Some(open) = values.known.get(ADMIN_OPEN.name).cloned() else { return };
     if BrokerConfig::check_value(ADMIN_OPEN.name, &open.value).is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
         values.set(ADMIN_LISTENER.name, "0.0.0.0:9644", open.location, Origin::Flag);
     }

@@ -1,8 +1,6 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
-use millrace_metadata::config::{
-    ADMIN_OPEN, CLUSTER_JOIN, GROUP_INITIAL_REBALANCE_DELAY_MS, Key, broker_keys, listener_key,
-};
+use millrace_metadata::config::{ADMIN_OPEN, CLUSTER_JOIN, Key, broker_keys, listener_key};
 
 use super::kafka_security::KafkaSecurity;
 use super::layers::{Origin, Values};
@@ -65,7 +63,7 @@ impl Report {
         kafka_addresses::complete_listeners(&mut values);
         admin::imply_open(&mut values);
         if flags.values.iter().any(|(flag, ..)| *flag == "--dev") {
-            values.defaults.insert(GROUP_INITIAL_REBALANCE_DELAY_MS.name.to_owned(), "0".to_owned());
+            values.defaults.extend(admin::INITIAL_DELAYS.map(|delay| (delay.to_owned(), "0".to_owned())));
         }
         environment::apply_defaults(&mut values);
         super::security_dir::imply(&mut values);

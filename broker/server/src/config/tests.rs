@@ -329,5 +329,6 @@ fn the_flag_dev_removes_the_rebalance_delay_unless_it_is_set() {
         let variable = ("MILLRACE_GROUP_INITIAL_REBALANCE_DELAY_MS".to_owned(), set.to_owned());
         let config = Config::load(&flags, std::iter::once(variable)).expect("valid");
         assert_eq!(config.broker.get(millrace_metadata::config::GROUP_INITIAL_REBALANCE_DELAY_MS), expected);
+        assert_eq!(config.broker.get(millrace_metadata::config::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS), 0);
     }
 }

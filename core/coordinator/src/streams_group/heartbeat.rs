@@ -101,9 +101,10 @@ impl StreamsGroup {
         let missing_topics = layout.map(|(layout, topology)| layout.missing_topics(topology, work.catalog));
         let normal = settings.timing.heartbeat_interval;
         // Kafka Streams gives up on a missing source topic after two intervals, so that wait must not be shortened.
-        let interval = match self.epoch.validated {
-            Some(_) => self.deadlines.interval(self.is_waiting(current), normal, work.now.instant),
-            None => normal,
+        let interval = if settings.shortens_heartbeats && self.epoch.validated.is_some() {
+            self.deadlines.interval(self.is_waiting(current), normal, work.now.instant)
+        } else {
+            normal
         };
         StreamsHeartbeatResult {
             member_id: id.clone(),

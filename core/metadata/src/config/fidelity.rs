@@ -44,7 +44,7 @@ macro_rules! differences {
 }
 
 differences! {
-    OwnKey: "Kafka 4.3 refuses this key, which only Millrace has";
+    OwnKey: "Kafka 4.4 refuses this key, which only Millrace has";
     SmallSegments: "Kafka refuses segments below 1 MiB; its key for tests is internal.segment.bytes";
     EmptyPolicy: "Kafka refuses a list of cleanup policies with an empty element";
     ManyRecordLocks unless GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: "Kafka allows at most 4000 record locks";
@@ -54,6 +54,7 @@ differences! {
     InternalTopics: "Kafka creates its internal topics at their first use, and with 50 partitions";
     FirstRebalance unless GROUP_INITIAL_REBALANCE_DELAY_MS: "Kafka delays the first rebalance of a group by 3 s";
     ConsumerRebalance: "Kafka can take 10 s to give partitions to a member with group.protocol=consumer";
+    StreamsRebalance: "Kafka can take 10 s to give tasks to a member with group.protocol=streams";
     TransactionTimeout: "Kafka aborts a transaction up to 10 s after its timeout";
     RetentionChecks: "Kafka applies retention to all partitions together, first 30 s after its start";
     IdleCompaction: "Kafka seals a segment only at an append, so it never compacts the last segment of an idle topic";
@@ -61,7 +62,7 @@ differences! {
 
 const _: () = assert!(Difference::ALL.len() <= u32::BITS as usize, "each difference has a bit");
 
-/// The keys of topics and groups that Kafka 4.3 lacks.
+/// The keys of topics and groups that Kafka 4.4 lacks.
 const OWN_KEYS: &[&str] = &[
     ACK_POLICY.name,
     CONDITIONAL_APPEND_ENABLE.name,
@@ -70,8 +71,6 @@ const OWN_KEYS: &[&str] = &[
     CONFLUENT_KEY_SUBJECT_NAME_STRATEGY.name,
     CONFLUENT_VALUE_SCHEMA_VALIDATION.name,
     CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY.name,
-    DEAD_LETTER_COPY.name,
-    DEAD_LETTER_TOPIC.name,
     DEAD_LETTER_USER.name,
     DELIVERY_MAX_DELAY_MS.name,
     DELIVERY_MODE.name,
@@ -87,7 +86,6 @@ const OWN_KEYS: &[&str] = &[
     SHARE_WORKER_CONCURRENCY.name,
     SHARE_WORKER_MAX_JOBS.name,
     SHARE_WORKER_MAX_LOCK_MS.name,
-    TAKES_DEAD_LETTERS.name,
     UNCLEAN_RECOVERY_STRATEGY.name,
 ];
 
@@ -190,6 +188,10 @@ impl Fidelity {
         if !self.removes(Difference::ConsumerRebalance) {
             defaults.push((GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS.name, "0".to_owned()));
         }
+        if !self.removes(Difference::StreamsRebalance) {
+            defaults.push((GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS.name, "0".to_owned()));
+            defaults.push((GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()));
+        }
         if !self.removes(Difference::InternalTopics) {
             defaults.push((OFFSETS_TOPIC_NUM_PARTITIONS.name, brokers.to_string()));
             defaults.push((TRANSACTION_STATE_LOG_NUM_PARTITIONS.name, brokers.to_string()));
@@ -200,7 +202,21 @@ impl Fidelity {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    /// Every key of topics and groups of Kafka 4.4, including its internal ones.
+    const KAFKA_KEYS: &str = include_str!("kafka_resource_keys.txt");
+
+    #[test]
+    fn the_keys_that_are_not_our_own_are_exactly_those_of_kafka() {
+        let all = TOPIC_KEYS.iter().chain(GROUP_KEYS).map(|key| key.name);
+        let shared: BTreeSet<&str> = all.filter(|name| !OWN_KEYS.contains(name)).collect();
+        let kafka: BTreeSet<&str> = KAFKA_KEYS.split_whitespace().collect();
+        let different: Vec<_> = shared.symmetric_difference(&kafka).collect();
+        assert!(different.is_empty(), "{different:?}");
+    }
 
     #[test]
     fn the_limits_of_kafka_are_no_differences() {

@@ -20,6 +20,7 @@ use millrace_coordinator::streams::{
     EndpointPartitions, InternalTopic, Role, StatusCode, StreamsHeartbeatResult, Task, Topology,
 };
 use millrace_coordinator::{GroupRequest, GroupResponse, Refusal};
+use millrace_metadata::config::Difference;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Command, CommandResult, CreateTopics, ItemError, check_topic_name, is_internal};
 use millrace_types::acl::Operation;
@@ -29,6 +30,7 @@ use super::access::Resource;
 use super::groups::{self, string};
 use super::{Api, Context, Step, create_topics, gather, metadata_call};
 use crate::call::Call;
+use crate::fidelity;
 use crate::wire::{self, WireError};
 
 /// The API `StreamsGroupHeartbeat`.
@@ -52,6 +54,7 @@ const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: StreamsGroupHeartbeatRequest = wire::decode(body, cx.version)?;
+    fidelity::warn(cx.fidelity(), Difference::StreamsRebalance, &request.group_id);
     let call = match prepare(cx, &request) {
         Ok(call) => call,
         Err(refusal) => return cx.reply(&refused(refusal)),
@@ -115,7 +118,7 @@ fn create_missing(cx: &mut Context<'_>, mut beat: StreamsHeartbeatResult) -> Res
     let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
     let timeout_ms = millis(CREATION_WAIT.min(beat.interval));
     let finish = move |cx: &Context<'_>, result: CommandResult| {
-        note_creation(&mut beat, result);
+        note_creation(&mut beat, result, cx.settings.streams_group.shortens_heartbeats);
         wire::encode_body(&accepted(beat, cx.version), cx.version)
     };
     Ok(metadata_call::send(cx, command, timeout_ms, Box::new(finish)))
@@ -132,7 +135,7 @@ fn creatable(topic: &InternalTopic) -> CreatableTopic {
         .with_configs(topic.configs.iter().map(config).collect())
 }
 
-fn note_creation(beat: &mut StreamsHeartbeatResult, result: CommandResult) {
+fn note_creation(beat: &mut StreamsHeartbeatResult, result: CommandResult, shortens_heartbeats: bool) {
     // A command that has failed as a whole may still take effect. The next heartbeat finds out.
     let CommandResult::CreatedTopics(outcomes) = result else { return };
     let failures = outcomes.into_iter().filter_map(|(name, outcome)| match outcome {
@@ -142,11 +145,11 @@ fn note_creation(beat: &mut StreamsHeartbeatResult, result: CommandResult) {
     });
     let failures: Vec<String> = failures.collect();
     let (explained, others) = failures.split_at(failures.len().min(EXPLAINED_TOPICS));
-    if explained.is_empty() {
-        beat.interval = beat.interval.min(AFTER_CREATION);
-    } else {
+    if !explained.is_empty() {
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         explain(beat, &format!("Creation failed: {}{more}.", explained.join(", ")));
+    } else if shortens_heartbeats {
+        beat.interval = beat.interval.min(AFTER_CREATION);
     }
 }
 

@@ -96,6 +96,11 @@ fn acts_like_kafka(admin: &mut Admin, difference: Difference) -> bool {
             let config = &admin.world.shared.settings.consumer_group;
             !config.shortens_heartbeats && config.timing.assignment_interval == Duration::from_secs(1)
         }
+        Difference::StreamsRebalance => {
+            admin.request(0, &m::StreamsGroupHeartbeatRequest::default().with_group_id(m::GroupId(text("g"))));
+            let config = &admin.world.shared.settings.streams_group;
+            !config.shortens_heartbeats && config.initial_delay == Duration::from_secs(3)
+        }
         Difference::TransactionTimeout => {
             let id = Some(m::TransactionalId(text("tx")));
             let request = m::InitProducerIdRequest::default().with_transactional_id(id);

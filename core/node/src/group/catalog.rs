@@ -127,7 +127,7 @@ impl Catalog for ImageCatalog {
             },
             initial_delay: millis(STREAMS_INITIAL_REBALANCE_DELAY_MS).unwrap_or(defaults.initial_delay),
             standbys: standbys.unwrap_or(defaults.standbys),
-            max_size: defaults.max_size,
+            ..defaults
         }
     }
 

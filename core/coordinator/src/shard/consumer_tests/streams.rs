@@ -460,6 +460,15 @@ fn the_first_assignment_waits_for_more_members() {
 }
 
 #[test]
+fn a_member_that_waits_for_tasks_comes_back_sooner_unless_that_is_switched_off() {
+    for shortens in [true, false] {
+        let mut stage = Stage::for_streams(|config| config.streams.shortens_heartbeats = shortens);
+        stage.told(join("x", "p"));
+        assert_eq!(stage.stream(join("y", "q")).unwrap().interval < Duration::from_secs(5), shortens);
+    }
+}
+
+#[test]
 fn a_shutdown_reaches_all_members_and_ends_with_the_last_one() {
     let mut stage = revoking();
     stage.told(StreamsHeartbeat { shuts_down: true, ..beat("x", -1) });
