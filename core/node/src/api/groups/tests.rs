@@ -26,7 +26,9 @@ use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Request};
 use millrace_coordinator::{GroupConfig, GroupShard, Outcome};
-use millrace_metadata::{Command, CommandResult};
+use millrace_metadata::{
+    Command, CommandResult, ConfigOperation, ConfigResource, ResourceChange, SetConfigs, TopicIds, plan,
+};
 use millrace_replica::ConnectionId;
 
 use super::*;
@@ -67,6 +69,14 @@ impl GroupApis {
 
     fn create_offsets_topic(&mut self) {
         self.world.change(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
+    }
+
+    /// Replaces the settings of the group `g`.
+    fn configure_group(&mut self, pairs: &[(&str, &str)]) {
+        let values = pairs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
+        let operation = ConfigOperation::Replace(values.collect());
+        let resources = vec![ResourceChange { resource: ConfigResource::Group("g".into()), operation }];
+        self.world.change(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
     }
 
     fn context<'a>(
@@ -133,10 +143,15 @@ impl GroupApis {
             Call::Metadata(command @ (Command::CreateTopics(_) | Command::CreateTopicsInReserve(_)))
                 if self.failure.is_none() =>
             {
+                let trial = plan(&self.world.shared.directory.image(), &mut TopicIds::new(9), command.clone());
+                if trial.entry.is_none() {
+                    return Answer::Metadata(trial.result);
+                }
                 self.world.change(command);
                 return Answer::Metadata(CommandResult::CreatedTopics(Vec::new()));
             }
             Call::Metadata(_) => return Answer::Gone(self.failure.expect("set")),
+            Call::Routed(_) if self.failure.is_some() => return Answer::Gone(self.failure.expect("set")),
             Call::Partition(..) | Call::Elect { .. } | Call::Transaction(..) | Call::Routed(_) => {
                 panic!("no partition is asked")
             }

@@ -82,3 +82,18 @@ fn start_offsets_are_altered_described_and_deleted() {
     assert!(apis.ask(0, &describe).groups[0].topics.is_empty());
     assert_eq!(apis.ask(0, &delete.with_group_id(group("none"))).error_code, ErrorCode::GroupIdNotFound.code());
 }
+
+#[test]
+fn a_guard_explains_why_it_keeps_a_queue_from_version_3_on() {
+    let mut apis = GroupApis::with_offsets_topic();
+    apis.world.finalize();
+    apis.configure_group(&[("share.ordering", "key")]);
+    apis.failure = Some(ErrorCode::CoordinatorNotAvailable);
+    for version in 2..=3 {
+        let result =
+            apis.ask(version, &DeleteGroupsRequest::default().with_groups_names(vec![group("g")])).results.remove(0);
+        assert_eq!(result.error_code, ErrorCode::RequestTimedOut.code());
+        let is_explained = result.error_message.is_some_and(|text| text.contains("Queue 'g' may have unfinished jobs"));
+        assert_eq!(is_explained, version == 3);
+    }
+}

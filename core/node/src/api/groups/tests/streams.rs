@@ -1,6 +1,7 @@
 //! The APIs of streams groups (KIP-1071), and the creation of their internal topics.
 
 use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TaskIds, TopicInfo, Topology};
+use millrace_coordinator::Catalog;
 use millrace_types::acl::{Operation, Permission, ResourceType};
 
 use super::*;
@@ -89,6 +90,36 @@ fn internal_topics_need_the_permission_of_the_caller() {
     apis.world.acl(Permission::Allow, "ANONYMOUS", Operation::Create, ResourceType::Topic, "log");
     apis.ask(0, &beat(joined.member_epoch));
     assert!(apis.world.shared.directory.image().topic("log").is_some());
+}
+
+#[test]
+fn a_refused_creation_is_explained_in_the_status() {
+    let mut apis = finalized(&[("topic.rules", "log*: partitions=..1")]);
+    let changelog = |number: i32| TopicInfo::default().with_name(topic(&format!("log{number}")));
+    let joined = apis.ask(0, &joining(counting().with_state_changelog_topics((0..4).map(changelog).collect())));
+    let detail = details(&joined)[0];
+    assert!(detail.contains("and 1 additional topics; Creation failed: log0 (The rule `log*: "), "{detail}");
+    assert!(detail.ends_with(") and 1 more."), "{detail}");
+    assert_eq!(joined.heartbeat_interval_ms, 5_000);
+}
+
+#[test]
+fn a_group_has_its_own_settings() {
+    let mut apis = finalized(&[]);
+    apis.configure_group(&[
+        ("streams.assignment.interval.ms", "7"),
+        ("streams.heartbeat.interval.ms", "6000"),
+        ("streams.initial.rebalance.delay.ms", "9"),
+        ("streams.num.standby.replicas", "2"),
+        ("streams.session.timeout.ms", "50000"),
+    ]);
+    let catalog = ImageCatalog::new(apis.world.shared.directory.image());
+    let defaults = GroupConfig::default().streams;
+    let own = catalog.streams_settings("g", defaults);
+    let times = [own.timing.assignment_interval, own.timing.heartbeat_interval, own.timing.session_timeout];
+    assert_eq!(times, [7, 6_000, 50_000].map(Duration::from_millis));
+    assert_eq!((own.initial_delay, own.standbys), (Duration::from_millis(9), 2));
+    assert_eq!(catalog.streams_settings("other", defaults), defaults);
 }
 
 #[test]
