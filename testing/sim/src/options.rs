@@ -38,7 +38,7 @@ pub use security::SecurityOptions;
 pub use services::ServicesOptions;
 pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
-pub use upgrade::{LAST_LEVEL, SLOW_LETTERS, SLOW_WORKERS, UPGRADING_DIGITS, UpgradeOptions};
+pub use upgrade::{RETURN_LEVEL, SLOW_LETTERS, SLOW_WORKERS, UPGRADING_DIGITS, UpgradeOptions};
 
 use std::fmt;
 

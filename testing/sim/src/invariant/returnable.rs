@@ -1,4 +1,4 @@
-//! Until the operator finalizes an upgrade, the metadata and the coordinators' logs hold nothing that the last release
+//! Until the operator finalizes an upgrade, the metadata and the coordinators' logs hold nothing that release 0.1.3
 //! lacks.
 //!
 //! A simulated broker of that release runs this release's code, and would read such data without complaint.
@@ -9,10 +9,10 @@ use millrace_metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
 use super::violation;
 use crate::ledger::Record;
 use crate::observed::Violation;
-use crate::options::LAST_LEVEL;
+use crate::options::RETURN_LEVEL;
 
 const NAME: &str = "returnable";
-/// The beginnings of the keys of topics and groups that the last release refuses.
+/// The beginnings of the keys of topics and groups that release 0.1.3 refuses.
 const NEW_KEYS: [&str; 5] = ["queue.", "share.worker.", "share.guard.", "share.topics", derived::ENTRY];
 
 /// Checks one state of the metadata.
@@ -23,7 +23,7 @@ pub fn check_image(image: &Image) -> Result<(), Violation> {
     let membership = image.membership();
     let tiering = image.tiering();
     let epoch = image.epoch();
-    if membership.feature_level > LAST_LEVEL
+    if membership.feature_level > RETURN_LEVEL
         || !membership.switches.is_empty()
         || tiering.backs_up_all
         || !tiering.copies.is_empty()

@@ -5,8 +5,8 @@
 //! and addresses pass between brokers. No fault destroys more than the replication promises to survive. A clone starts
 //! only after all brokers have seen a later start of the original, since nothing else can tell the two apart.
 //!
-//! A fifth of the runs upgrade a cluster. The feature level of their old brokers is the remainder of the seed divided
-//! by this release's level. In the first 1,000 seeds it is always 0.
+//! A fifth of the runs upgrade a cluster. The feature level of their old brokers follows from the seed, and can be any
+//! below this release's level. In the first 1,000 seeds it is always 0.
 //!
 //! These runs do not cover:
 //!
@@ -132,9 +132,10 @@ impl MembershipOptions {
 impl Options {
     /// Chooses the level from which the cluster is upgraded.
     pub(super) fn choose_old_level(&mut self, seed: u64) {
-        let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
-        if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
-            own.old_level = u16::try_from(seed % u64::from(FEATURE_LEVEL)).unwrap_or(0);
+        if seed >= FIRST_SEED_OF_ALL_LEVELS
+            && let Some(own) = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease)
+        {
+            own.old_level = old_level_of(seed);
         }
     }
 
@@ -175,7 +176,11 @@ impl Options {
     /// The feature level of the brokers that do not run this release.
     #[must_use]
     pub fn old_level(&self) -> u16 {
-        if self.upgrade.is_some() { super::LAST_LEVEL } else { self.membership.as_ref().map_or(0, |own| own.old_level) }
+        if self.upgrade.is_some() {
+            super::RETURN_LEVEL
+        } else {
+            self.membership.as_ref().map_or(0, |own| own.old_level)
+        }
     }
 
     /// Turns the options of a fixed cluster into those of a changing one.
@@ -269,6 +274,14 @@ impl FaultOptions {
     }
 }
 
+/// The four lowest levels share the seeds evenly. Each higher level takes its share from all lower ones, so that a new
+/// level leaves most seeds their runs.
+fn old_level_of(seed: u64) -> u16 {
+    let takes = |level: &u16| seed % (u64::from(*level) + 1) == u64::from(*level);
+    let lowest = u16::try_from(seed % 4).unwrap_or(0);
+    (4..FEATURE_LEVEL).rfind(takes).unwrap_or(lowest)
+}
+
 /// Draws the actions of a run. Each run omits some, because one action could mask the bugs that another would expose.
 fn actions(rng: &mut SeededRng, destroys: bool, is_calm: bool) -> Vec<Action> {
     let weights: [(Action, &[usize]); 12] = [
@@ -288,4 +301,16 @@ fn actions(rng: &mut SeededRng, destroys: bool, is_calm: bool) -> Vec<Action> {
         (Action::Readdress, if is_calm { &[0] } else { &[0, 0, 1] }),
     ];
     weights.into_iter().flat_map(|(action, weights)| std::iter::repeat_n(action, rng.pick(weights))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_seeds_keep_their_levels_and_every_level_has_seeds() {
+        let stored = [1_130, 322_052, 1_030_534_193_798, 83_256_086_668, 829_049_772_870, 2_155];
+        assert_eq!(stored.map(old_level_of), [2, 0, 2, 0, 2, 3]);
+        assert!((0..FEATURE_LEVEL).all(|level| (1_000..1_100).any(|seed| old_level_of(seed) == level)));
+    }
 }

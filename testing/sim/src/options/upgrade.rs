@@ -22,13 +22,12 @@
 
 use std::time::Duration;
 
-use millrace_metadata::membership::FEATURE_LEVEL;
 use millrace_support::SeededRng;
 
 use super::{DegradedOptions, Drift, JobsOptions, Kinds, Lasting, Load, Options, Profile, Routes};
 
-/// The feature level of the last release.
-pub const LAST_LEVEL: u16 = FEATURE_LEVEL - 1;
+/// The feature level of 0.1.3. The checker `returnable` lists the data that this release cannot read.
+pub const RETURN_LEVEL: u16 = 3;
 /// The last digits of the seeds with an upgrade. The stored seeds without one have the other digits.
 pub const UPGRADING_DIGITS: [u64; 5] = [2, 4, 5, 8, 9];
 /// The queue of the slow jobs. The other queue of the run has another checker.

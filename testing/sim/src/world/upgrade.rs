@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// Whether the cluster must still be able to return to the last release.
+    /// Whether the cluster must still be able to return to release 0.1.3.
     pub(super) const fn may_return(&self) -> bool {
         self.options.upgrade.is_some() && !self.upgrade.is_asked
     }
