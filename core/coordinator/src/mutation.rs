@@ -22,6 +22,8 @@ pub enum Mutation {
     TwoCopiesInProcess,
     /// Streams A13: a commit with an earlier epoch is refused, although the member has kept the task.
     CommitOnlyInOwnEpoch,
+    /// Streams A13: a member may commit with an earlier epoch for a task that it has lost, or had not got yet.
+    IgnoreTaskEpoch,
     /// Streams A14: a new coordinator shows a running group as not ready.
     ForgetValidation,
     /// Streams A16: a classic group with members becomes a streams group.

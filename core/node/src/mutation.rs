@@ -127,6 +127,8 @@ pub enum Mutation {
     TrustCompressedHeader,
     /// Queues Q17: every share group gets the jobs that one queue has sent again.
     RedriveToAllGroups,
+    /// Streams A17: a member's heartbeat creates internal topics that its client may not create.
+    CreateTopicsForAnyMember,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -36,6 +36,7 @@ impl StreamsGroup {
     /// A13). A producer commits with the epoch that its consumer had a moment ago, so each rebalance would otherwise
     /// abort the transactions of all members.
     #[mutation(CommitOnlyInOwnEpoch => false)]
+    #[mutation(IgnoreTaskEpoch => true)]
     fn has_kept_tasks(&self, current: &Current<Task>, request: &CommitOffsets) -> bool {
         let readers = self.topology.as_ref().map(Topology::readers).unwrap_or_default();
         request.topics.iter().all(|topic| {

@@ -22,6 +22,7 @@ use millrace_coordinator::streams::{
 use millrace_coordinator::{GroupRequest, GroupResponse, Refusal};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Command, CommandResult, CreateTopics, ItemError, check_topic_name, is_internal};
+use millrace_mutation::mutation;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant};
 
@@ -106,7 +107,7 @@ fn create_missing(cx: &mut Context<'_>, mut beat: StreamsHeartbeatResult) -> Res
         return cx.reply(&accepted(beat, cx.version));
     }
     let names = missing.iter().map(|topic| &*topic.name);
-    let denied: Vec<&str> = names.filter(|name| !cx.may_administer(Operation::Create, name)).collect();
+    let denied: Vec<&str> = names.filter(|name| !may_create(cx, name)).collect();
     if !denied.is_empty() {
         explain(&mut beat, &format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
         return cx.reply(&accepted(beat, cx.version));
@@ -119,6 +120,12 @@ fn create_missing(cx: &mut Context<'_>, mut beat: StreamsHeartbeatResult) -> Res
         wire::encode_body(&accepted(beat, cx.version), cx.version)
     };
     Ok(metadata_call::send(cx, command, timeout_ms, Box::new(finish)))
+}
+
+/// Permission to read a group must not let a client create topics (streams A17).
+#[mutation(CreateTopicsForAnyMember => true)]
+fn may_create(cx: &mut Context<'_>, name: &str) -> bool {
+    cx.may_administer(Operation::Create, name)
 }
 
 fn creatable(topic: &InternalTopic) -> CreatableTopic {

@@ -43,6 +43,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::RatePerClientId, NODE_TESTS),
     (Node::UnboundedRates, NODE_TESTS),
     (Node::IgnoreMutationQuota, NODE_TESTS),
+    (Node::CreateTopicsForAnyMember, NODE_TESTS),
 ];
 
 pub(super) const METADATA: &[(Metadata, Catcher)] = &[

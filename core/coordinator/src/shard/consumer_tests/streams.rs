@@ -222,6 +222,7 @@ fn the_stories_of_streams_notice_broken_rules() {
             (Mutation::SilenceReleasesPartitions, a_task_moves_only_after_its_owner_has_given_it_up),
             (Mutation::TwoCopiesInProcess, a_thread_waits_until_its_process_has_closed_the_standby_task),
             (Mutation::CommitOnlyInOwnEpoch, an_old_epoch_may_commit_only_for_tasks_that_the_member_has_kept),
+            (Mutation::IgnoreTaskEpoch, an_old_epoch_may_commit_only_for_tasks_that_the_member_has_kept),
             (Mutation::CommitByFormerOwner, an_old_epoch_may_commit_only_for_tasks_that_the_member_has_kept),
             (Mutation::ForgetValidation, a_new_coordinator_shows_the_same_group_before_any_heartbeat),
             (Mutation::ConvertGroupWithMembers, a_group_changes_its_protocol_only_while_it_is_empty),

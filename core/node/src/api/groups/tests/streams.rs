@@ -4,6 +4,7 @@ use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtop
 use millrace_types::acl::{Operation, Permission, ResourceType};
 
 use super::*;
+use crate::mutation::{Mutation, assert_noticed};
 
 const OPEN: [(&str, &str); 2] = [("authorizer.class.name", "standard"), ("allow.everyone.if.no.acl.found", "true")];
 
@@ -89,6 +90,14 @@ fn internal_topics_need_the_permission_of_the_caller() {
     apis.world.acl(Permission::Allow, "ANONYMOUS", Operation::Create, ResourceType::Topic, "log");
     apis.ask(0, &beat(joined.member_epoch));
     assert!(apis.world.shared.directory.image().topic("log").is_some());
+}
+
+#[test]
+fn a_creation_without_permission_is_noticed() {
+    assert_noticed(
+        "a_creation_without_permission_is_noticed",
+        &[(Mutation::CreateTopicsForAnyMember, internal_topics_need_the_permission_of_the_caller)],
+    );
 }
 
 #[test]
