@@ -24,6 +24,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--cluster", in_gate: 20, help: None },
     Kind { option: "--membership", in_gate: 40, help: Some("Let brokers join and leave") },
     Kind { option: "--exactly-once", in_gate: 15, help: Some("Add compacted topics, transactions and KIP-848 groups") },
+    Kind { option: "--streams", in_gate: 15, help: Some("Add a streams group") },
     Kind { option: "--security", in_gate: 15, help: Some("Add logins, ACLs and quotas") },
     Kind { option: "--share", in_gate: 15, help: Some("Add a share group") },
     Kind { option: "--queue", in_gate: 15, help: Some("Add a job queue") },

@@ -1,6 +1,8 @@
 //! Records the clients' requests and the brokers' responses for the invariant checkers.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use millrace_types::{LeaderEpoch, Offset};
@@ -18,6 +20,7 @@ use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
 use crate::invariant::registered::Registered;
+use crate::invariant::tasks::TaskOwners;
 use crate::invariant::watched::Missed;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
 use crate::ledger::{KeyLog, Ledger};
@@ -74,6 +77,8 @@ pub struct History {
     pub transactions: Transactions,
     /// The members of the group that consumes, transforms and produces.
     pub owners: Owners,
+    /// The members of the streams group. Its simulated threads share the checker.
+    pub tasks: Rc<RefCell<TaskOwners>>,
     /// The cases of compaction, transactions and groups that the run has reached.
     pub reached: Reached,
     /// The cases of logins, ACLs and quotas that the run has reached.

@@ -41,6 +41,9 @@ struct Arguments {
     /// Simulate clusters with compacted topics, transactions and KIP-848 groups.
     #[arg(long, group = "kind")]
     exactly_once: bool,
+    /// Simulate clusters with a streams group.
+    #[arg(long, group = "kind")]
+    streams: bool,
     /// Simulate clusters with logins, ACLs and quotas.
     #[arg(long, group = "kind")]
     security: bool,
@@ -148,6 +151,7 @@ impl Arguments {
         match self.cluster {
             None if self.membership => Profile::Membership,
             None if self.exactly_once => Profile::ExactlyOnce,
+            None if self.streams => Profile::Streams,
             None if self.security => Profile::Security,
             None if self.share => Profile::Share,
             None if self.queue => Profile::Queue,

@@ -27,6 +27,8 @@ mod services;
 #[cfg(feature = "mutations")]
 mod share;
 #[cfg(feature = "mutations")]
+mod streams;
+#[cfg(feature = "mutations")]
 mod table;
 #[cfg(feature = "mutations")]
 mod tiered;
@@ -134,7 +136,8 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));
         let metadata = metadata.or_else(|| named(name, share::METADATA.iter().copied()));
         let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::coordinator()).copied());
-        let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
+        let coordinator =
+            coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().chain(streams::COORDINATOR).copied()));
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || {
             millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().chain(restore::TIER).copied()), run)
@@ -203,7 +206,7 @@ mod tests {
             .chain(restore::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
         let coordinator = exactly_once::COORDINATOR.iter().chain(share::coordinator()).chain(adoption::COORDINATOR);
-        unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));
+        unlisted.extend(coordinator.chain(streams::COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =
             all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();

@@ -18,6 +18,7 @@ mod restore;
 mod security;
 mod services;
 mod share;
+mod streams;
 mod tiered;
 mod upgrade;
 
@@ -37,6 +38,7 @@ pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
 pub use services::ServicesOptions;
 pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
+pub use streams::{STREAMS_GROUP, StreamsOptions};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 pub use upgrade::{RETURN_LEVEL, SLOW_LETTERS, SLOW_WORKERS, UPGRADING_DIGITS, UpgradeOptions};
 
@@ -155,6 +157,8 @@ pub struct Options {
     pub membership: Option<MembershipOptions>,
     /// The clients and settings of compaction, transactions and KIP-848 groups; `None` if the run has none.
     pub exactly_once: Option<ExactlyOnceOptions>,
+    /// The application of the streams group; `None` if the run has none.
+    pub streams: Option<StreamsOptions>,
     /// The settings of logins, ACLs and quotas; `None` if the listener is open to everybody.
     pub security: Option<SecurityOptions>,
     /// The settings of the share group; `None` if the run has none.
@@ -220,6 +224,7 @@ impl Options {
                     options.secure(rng);
                 }
             }
+            Profile::Streams => options.draw_streams(rng),
             Profile::Security => options.draw_security(rng),
             Profile::Share => options.draw_share(rng),
             Profile::Queue => options.draw_queue(rng),
@@ -334,6 +339,7 @@ impl Options {
             cluster: ClusterOptions::default(),
             membership: None,
             exactly_once: None,
+            streams: None,
             security: None,
             share: None,
             jobs: None,

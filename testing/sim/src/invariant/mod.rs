@@ -90,6 +90,7 @@ pub mod stored;
 pub mod suffix;
 pub mod tail;
 pub mod target;
+pub mod tasks;
 pub mod unanimous;
 pub mod watched;
 pub mod watermark;

@@ -9,6 +9,7 @@ mod excuse;
 mod keys;
 mod roster;
 mod stable;
+mod tasks;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -18,6 +19,7 @@ pub use entry::Entry;
 pub use excuse::Excuse;
 pub use keys::{Change, Key, KeyLog};
 pub use roster::Roster;
+pub use tasks::{Holding, StreamsRecord, Task};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

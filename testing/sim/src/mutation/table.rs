@@ -10,7 +10,7 @@ use millrace_storage::mutation::Mutation as Storage;
 use super::Catcher::{self, Simulator, Test};
 use super::{
     Profile, Rule, adoption, corruption, degraded, exactly_once, full_disk, journals, keys, membership, noise, restore,
-    security, services, share, tiered,
+    security, services, share, streams, tiered,
 };
 
 pub(super) fn all() -> Vec<Rule> {
@@ -38,6 +38,7 @@ pub(super) fn all() -> Vec<Rule> {
         .chain(only_in(Profile::ExactlyOnce, exactly_once::COORDINATOR))
         .chain(only_in(Profile::ExactlyOnce, exactly_once::CLUSTER))
         .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
+        .chain(only_in(Profile::Streams, streams::COORDINATOR))
         .chain(only_in(Profile::Security, security::NODE))
         .chain(only_in(Profile::Security, security::METADATA))
         .chain(share::rules())

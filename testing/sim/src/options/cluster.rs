@@ -133,9 +133,12 @@ impl ClusterOptions {
         let brokers = match profile {
             Profile::Single => return Self::default(),
             Profile::Drawn => usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 4, 5, 5])).unwrap_or(3),
-            Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Keys | Profile::Services => {
-                usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
-            }
+            Profile::ExactlyOnce
+            | Profile::Streams
+            | Profile::Security
+            | Profile::Share
+            | Profile::Keys
+            | Profile::Services => usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3),
             Profile::Adoption | Profile::Restore | Profile::Carry => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Jobs => 3,
             Profile::Degraded | Profile::Noise => rng.pick(&[3, 3, 3, 5, 5]),

@@ -16,6 +16,8 @@ pub enum Profile {
     Membership,
     /// A cluster with compaction, transactions and KIP-848 groups.
     ExactlyOnce,
+    /// A cluster with a streams group.
+    Streams,
     /// A cluster with logins, ACLs and quotas.
     Security,
     /// A cluster with a share group.
@@ -59,6 +61,7 @@ impl Profile {
             Self::Moving(brokers) => format!(" --cluster {brokers} --moves"),
             Self::Membership => " --membership".to_owned(),
             Self::ExactlyOnce => " --exactly-once".to_owned(),
+            Self::Streams => " --streams".to_owned(),
             Self::Security => " --security".to_owned(),
             Self::Share => " --share".to_owned(),
             Self::Queue => " --queue".to_owned(),

@@ -24,7 +24,7 @@ pub use admin::Admin;
 pub(crate) use admin::create;
 pub use churned::{CHURNED, ChurnedConsumer, ChurnedProducer};
 pub use consumer::Consumer;
-pub use drill::Drill;
+pub use drill::{Drill, StreamsClient};
 pub use exactly_once::{Copier, Reader, Writer};
 pub use group::{GROUP, group_partition};
 pub use keys::{User, Watcher};

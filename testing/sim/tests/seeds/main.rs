@@ -22,6 +22,7 @@ const SHORT: &[(Profile, u64)] = &[
     (Profile::Brokers(3), 2),
     (Profile::Membership, 5),
     (Profile::ExactlyOnce, 4),
+    (Profile::Streams, 4),
     (Profile::Security, 6),
     (Profile::Share, 4),
     (Profile::Queue, 4),

@@ -17,6 +17,7 @@ const MAX_THREADS: usize = 4;
 const NAMED: &[Profile] = &[
     Profile::Membership,
     Profile::ExactlyOnce,
+    Profile::Streams,
     Profile::Security,
     Profile::Share,
     Profile::Queue,

@@ -80,6 +80,15 @@ fn transactions_and_compaction_work_in_the_first_seeds() {
 
 #[test]
 #[ignore = "a sweep"]
+fn a_streams_group_works_in_the_first_seeds() {
+    for seed in 1..8 {
+        passes(seed, Profile::Streams);
+    }
+    assert_eq!(checked(0, Profile::Streams), run(0, Profile::Streams), "the runs of one seed differ");
+}
+
+#[test]
+#[ignore = "a sweep"]
 fn logins_acls_and_quotas_work_in_short_runs() {
     let reports = SHORT_SECURITY.map(|seed| checked(seed, Profile::Security));
     let mut guarded = Guarded::default();

@@ -100,9 +100,13 @@ impl Desk {
     }
 
     /// The name of the story's group, topic or transactional id. Late requests of earlier stories have other names.
+    /// A client that lasts for the whole run never calls [`Self::begin`], and keeps the plain name.
     pub(super) fn name(&self) -> StrBytes {
         let state = self.state.borrow();
-        StrBytes::from_string(format!("{}-{}", state.name, state.round))
+        match state.round {
+            0 => text(state.name),
+            round => StrBytes::from_string(format!("{}-{round}", state.name)),
+        }
     }
 
     pub(super) fn now(&self) -> Now {

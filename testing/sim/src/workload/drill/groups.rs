@@ -125,7 +125,7 @@ pub(super) async fn hand_over(desk: Desk) -> Result<(), Stop> {
     if is_among(first.send(&release).await?.error_code, &[ErrorCode::FencedMemberEpoch]) {
         return violated("a member is fenced for repeating a heartbeat whose response was lost");
     }
-    if first.epoch > old_epoch && commit(&desk, first.id, old_epoch, owned[0].1, 1).await? == 0 {
+    if first.epoch > old_epoch && commit(&desk, first.id, old_epoch, PAYMENTS, owned[0].1, 1).await? == 0 {
         return violated("a member has committed for a partition that it has given up, with its former epoch");
     }
     first.leave().await?;

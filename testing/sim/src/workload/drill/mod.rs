@@ -9,7 +9,10 @@ mod groups;
 mod hidden;
 mod offsets;
 mod partitions;
+mod streams;
 mod tiering;
+
+pub use streams::StreamsClient;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -86,14 +86,23 @@ fn payments() -> TopicName {
 }
 
 /// Commits an offset outside any transaction, and returns the error code.
-pub(super) async fn commit(desk: &Desk, member: &str, epoch: i32, partition: i32, offset: Offset) -> Result<i16, Stop> {
+pub(super) async fn commit(
+    desk: &Desk,
+    member: &str,
+    epoch: i32,
+    topic: &str,
+    partition: i32,
+    offset: Offset,
+) -> Result<i16, Stop> {
     let partitions =
         vec![OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset)];
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(desk.name()))
         .with_member_id(text(member))
         .with_generation_id_or_member_epoch(epoch)
-        .with_topics(vec![OffsetCommitRequestTopic::default().with_name(payments()).with_partitions(partitions)]);
+        .with_topics(vec![
+            OffsetCommitRequestTopic::default().with_name(TopicName(text(topic))).with_partitions(partitions),
+        ]);
     Ok(only(only(desk.ask(Line::Main, 9, &request).await?.topics)?.partitions)?.error_code)
 }
 
@@ -132,7 +141,7 @@ pub(super) async fn stage(desk: Desk) -> Result<(), Stop> {
         let mut racing = None;
         match desk.below(5) {
             0 => {
-                succeeded(commit(&desk, "", -1, 0, staged + 1).await?)?;
+                succeeded(commit(&desk, "", -1, PAYMENTS, 0, staged + 1).await?)?;
                 expected = staged + 1;
                 staged += 1;
             }

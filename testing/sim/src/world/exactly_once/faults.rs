@@ -37,7 +37,9 @@ impl World {
             ApiKey::EndTxn | ApiKey::TxnOffsetCommit => (own.late_percent, version >= 5),
             ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn => (own.late_percent / 3, false),
             ApiKey::Produce | ApiKey::InitProducerId => (own.late_percent / 3, true),
-            ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat => (0, true),
+            ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat | ApiKey::StreamsGroupHeartbeat => {
+                (0, true)
+            }
             _ => return false,
         };
         let rng = &mut self.exactly_once.rng;

@@ -15,7 +15,7 @@ use crate::invariant::once::Compared;
 use crate::observed::Part;
 use crate::options::{STORE, TopicKind, TopicOptions};
 use crate::queue::Micros;
-use crate::workload::{Copier, Drill, Reader, Writer};
+use crate::workload::{Copier, Drill, Reader, StreamsClient, Writer};
 
 /// The state that only these runs have.
 #[derive(Debug)]
@@ -70,6 +70,9 @@ impl World {
         }
         for drill in Drill::all(&self.options, &mut self.exactly_once.rng) {
             self.seat(Box::new(drill));
+        }
+        for client in StreamsClient::all(&self.options, &self.history.tasks, &mut self.exactly_once.rng) {
+            self.seat(Box::new(client));
         }
         self.seat_committed_readers();
     }

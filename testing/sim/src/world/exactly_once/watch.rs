@@ -212,6 +212,8 @@ impl World {
             let protocols = before.zip(history.owners.roster.is_classic());
             history.reached.conversions += u64::from(protocols.is_some_and(|(before, after)| before != after));
             result.unwrap_or_else(|text| history.violated("owners", format!("{part}: {text}")));
+            let result = history.tasks.borrow_mut().apply(records);
+            result.unwrap_or_else(|text| history.violated("tasks", format!("{part} at {offsets:?}: {text}")));
         }
         // Coordinators remember no markers until an upgrade is finalized.
         if let Some(ledger) = history.ledgers.get(part).filter(|_| self.options.membership.is_none()) {
