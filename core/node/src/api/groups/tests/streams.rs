@@ -5,6 +5,7 @@ use millrace_coordinator::Catalog;
 use millrace_types::acl::{Operation, Permission, ResourceType};
 
 use super::*;
+use crate::mutation::{Mutation, assert_noticed};
 
 const OPEN: [(&str, &str); 2] = [("authorizer.class.name", "standard"), ("allow.everyone.if.no.acl.found", "true")];
 
@@ -120,6 +121,14 @@ fn a_group_has_its_own_settings() {
     assert_eq!(times, [7, 6_000, 50_000].map(Duration::from_millis));
     assert_eq!((own.initial_delay, own.standbys), (Duration::from_millis(9), 2));
     assert_eq!(catalog.streams_settings("other", defaults), defaults);
+}
+
+#[test]
+fn a_creation_without_permission_is_noticed() {
+    assert_noticed(
+        "a_creation_without_permission_is_noticed",
+        &[(Mutation::CreateTopicsForAnyMember, internal_topics_need_the_permission_of_the_caller)],
+    );
 }
 
 #[test]
