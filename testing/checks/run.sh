@@ -17,8 +17,9 @@ if [[ $check == console ]]; then
   exec node testing/checks/console/main.js "$binary" "${@:3}"
 fi
 # These checks would notice a missing tool only on their way, where it looks like a fault.
-[[ ! $check =~ ^(queues|conditional|adoption|tiered)$ ]] || need mvn "apt-get install maven default-jdk-headless"
-[[ ! $check =~ ^(queues|conditional|adoption)$ ]] || need go "see https://go.dev/doc/install"
+[[ ! $check =~ ^(queues|conditional|adoption|tiered|streams|kafka_suite|twin)$ ]] ||
+  need mvn "apt-get install maven default-jdk-headless"
+[[ ! $check =~ ^(queues|conditional|adoption|twin)$ ]] || need go "see https://go.dev/doc/install"
 [[ ! $check =~ ^(tiered|soak)$ ]] || need micromamba "see https://mamba.readthedocs.io"
 [[ $check != openapi ]] || need java "apt-get install default-jre-headless"
 python_environment

@@ -136,6 +136,13 @@ pub(crate) enum Acceptance {
     Conditional,
     /// Adopt a real Apache Kafka with its applications, and recover from the loss of a cluster.
     Adoption,
+    /// Run a Kafka Streams application with the protocol of streams groups, through kills.
+    Streams,
+    /// Run Apache Kafka's own integration tests.
+    #[value(name = "kafka_suite")]
+    KafkaSuite,
+    /// Send the same requests to a real Apache Kafka, and compare the responses and `dev --strict`.
+    Twin,
     /// Cut the power of real ext4 and XFS filesystems, and break the broker's beliefs about them.
     Power,
     /// Open the data directories of each release, also after a kill and after a power cut.
@@ -183,8 +190,8 @@ pub(super) fn parts<S: Stage>() -> (&'static str, Vec<String>) {
     (S::NAME, names(S::value_variants()))
 }
 
-fn names(parts: &[impl Debug]) -> Vec<String> {
-    parts.iter().map(|part| format!("{part:?}").to_lowercase()).collect()
+fn names(parts: &[impl ValueEnum]) -> Vec<String> {
+    parts.iter().filter_map(ValueEnum::to_possible_value).map(|value| value.get_name().to_owned()).collect()
 }
 
 /// Runs the selected parts unless they have passed, also after one has failed.
@@ -347,6 +354,12 @@ mod tests {
         for path in SUBJECTS.iter().flat_map(|(_, paths)| *paths).chain(RUNNER) {
             assert!(path.contains('*') || crate::root().join(path).exists(), "{path}");
         }
+    }
+
+    #[test]
+    fn a_part_has_the_name_of_its_script() {
+        assert!(parts::<Acceptance>().1.iter().any(|part| part == "kafka_suite"));
+        assert!(!scripts(&crate::root(), "kafka_suite").unwrap().is_empty());
     }
 
     #[test]
