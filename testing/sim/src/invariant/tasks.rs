@@ -58,6 +58,8 @@ impl TaskOwners {
     /// The thread of another member still runs one of them.
     pub fn started(&mut self, id: &str, tasks: &BTreeSet<Task>) -> Result<(), String> {
         if let Some(member) = self.members.get_mut(id) {
+            // A standby task becomes active at once.
+            member.running.retain(|task, _| task.is_active || !tasks.contains(&Task { is_active: true, ..*task }));
             for task in tasks.intersection(&member.holding.assigned) {
                 member.running.entry(*task).or_insert(member.holding.epoch);
             }
@@ -134,7 +136,10 @@ impl TaskOwners {
                 {
                     return Err(format!("{task:?} has two owners in {place}, {other} and {id}: {self}"));
                 }
-                if let Some(other) = in_process.insert((process, task.subtopology, task.partition), id) {
+                // While a member turns an active task into a standby, it has one copy in both roles.
+                if let Some(other) = in_process.insert((process, task.subtopology, task.partition), id)
+                    && other != id
+                {
                     return Err(format!("{other} has a copy of {task:?} in {place}, in the process of {id}: {self}"));
                 }
             }

@@ -32,6 +32,18 @@ struct Membership {
     closed: Option<(Task, i32)>,
 }
 
+impl Membership {
+    /// A standby task becomes active at once. An active task becomes a standby only when the thread closes it.
+    fn start_tasks(&mut self) {
+        for task in &self.told {
+            if !self.running.contains(&Task { is_active: true, ..*task }) {
+                self.running.remove(&Task { is_active: false, ..*task });
+                self.running.insert(*task);
+            }
+        }
+    }
+}
+
 pub(super) struct Thread {
     desk: Desk,
     application: Rc<Application>,
@@ -144,8 +156,8 @@ impl Thread {
         }
         if let Some(tasks) = assignment(&response) {
             self.note(&format!("is assigned {tasks:?} in epoch {}", self.state.epoch));
-            self.state.running.extend(tasks.iter().copied());
             self.state.told = tasks;
+            self.state.start_tasks();
         }
         let started = self.application.owners.borrow_mut().started(&self.id(), &self.state.told);
         started.map_err(|text| Stop::Violated("tasks", text))?;
