@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use kafka_protocol::messages::*;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 
-use super::requests::{Subjects, acl, alter_share_offset, heartbeat, make, name, share_heartbeat};
+use super::requests::{Subjects, acl, alter_share_offset, heartbeat, make, name, share_heartbeat, streams_heartbeat};
 use crate::common::{Client, commit, text, until};
 
 pub(super) const PASSWORD: &str = "secret";
@@ -54,6 +54,7 @@ pub(super) fn prepare(admin: &mut Client) -> (Subjects, Vec<(&'static str, Strin
         id: topics.iter().find(|topic| topic.name == Some(name("orders"))).expect("the topic").topic_id,
         classic: "readers",
         consumer: "moderns",
+        streams: "counters",
         share: "sharers",
         transaction: "payments",
     };
@@ -93,7 +94,7 @@ fn grant(admin: &mut Client) {
     assert!(results.iter().all(|result| result.error_code == 0), "{results:?}");
 }
 
-/// Gives the consumer group and the share group one member each, to which the topic is assigned.
+/// Gives the consumer group, the share group and the streams group one member each, which reads the topic.
 fn join(admin: &mut Client, subjects: &Subjects) {
     let mut request = heartbeat(subjects, "insider");
     until("a consumer's assignment", || {
@@ -107,6 +108,9 @@ fn join(admin: &mut Client, subjects: &Subjects) {
         request.member_epoch = response.member_epoch;
         response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty())
     });
+    // The group's description names the topic in its topology, so the member needs no tasks.
+    let request = streams_heartbeat(subjects, "insider");
+    until("a member of a streams group", || (admin.call(&request, 0).error_code == 0).then_some(()));
 }
 
 fn begin_transaction(admin: &mut Client, subjects: &Subjects) {

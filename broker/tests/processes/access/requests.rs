@@ -35,6 +35,7 @@ pub(super) struct Subjects {
     pub(super) id: Uuid,
     pub(super) classic: &'static str,
     pub(super) consumer: &'static str,
+    pub(super) streams: &'static str,
     pub(super) share: &'static str,
     pub(super) transaction: &'static str,
 }
@@ -43,7 +44,15 @@ impl Subjects {
     /// Resources that do not exist.
     pub(super) const fn missing() -> Self {
         let id = Uuid::from_u128(77);
-        Self { topic: "absent", id, classic: "no-1", consumer: "no-2", share: "no-3", transaction: "no-4" }
+        Self {
+            topic: "absent",
+            id,
+            classic: "no-1",
+            consumer: "no-2",
+            streams: "no-3",
+            share: "no-4",
+            transaction: "no-5",
+        }
     }
 
     /// Returns the topic's name and id, of which a request has only one.
@@ -159,12 +168,16 @@ pub(super) fn heartbeat(s: &Subjects, member: &str) -> ConsumerGroupHeartbeatReq
     })
 }
 
-/// Returns a heartbeat with a topology that reads the topic. It names the consumer group, and so creates no group.
-fn streams_heartbeat(s: &Subjects) -> StreamsGroupHeartbeatRequest {
-    let subtopologies = one!(streams_group_heartbeat_request::Subtopology { source_topics: vec![name(s.topic)] });
+/// Returns the heartbeat with which `member` joins the streams group, with a topology that reads the topic.
+pub(super) fn streams_heartbeat(s: &Subjects, member: &str) -> StreamsGroupHeartbeatRequest {
+    let subtopologies = one!(streams_group_heartbeat_request::Subtopology {
+        subtopology_id: text("0"),
+        source_topics: vec![name(s.topic)]
+    });
     make!(StreamsGroupHeartbeatRequest {
-        group_id: name(s.consumer),
-        member_id: text("outsider"),
+        group_id: name(s.streams),
+        member_id: text(member),
+        process_id: Some(text(member)),
         rebalance_timeout_ms: 60_000,
         topology: Some(streams_group_heartbeat_request::Topology::default().with_subtopologies(subtopologies)),
         active_tasks: Some(Vec::new()),
@@ -212,8 +225,8 @@ fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
         ask!("", DeleteGroupsRequest { groups_names: consumers() }),
         probe("", heartbeat(s, "outsider")),
         ask!("", ConsumerGroupDescribeRequest { group_ids: consumers(), include_authorized_operations: true }),
-        probe("", streams_heartbeat(s)),
-        ask!("", StreamsGroupDescribeRequest { group_ids: consumers(), include_authorized_operations: true }),
+        probe("", streams_heartbeat(s, "outsider")),
+        ask!("", StreamsGroupDescribeRequest { group_ids: vec![name(s.streams)], include_authorized_operations: true }),
     ];
     if v >= 1 {
         let by_pattern = heartbeat(s, "outsider").with_group_id(name("matchers")).with_subscribed_topic_names(None);
@@ -332,11 +345,13 @@ fn transactions(v: i16, s: &Subjects) -> Vec<Probe> {
         add.with_v3_and_below_producer_id(producer)
     };
     let marked = one!(WritableTxnMarkerTopic { name: name(s.topic), partition_indexes: vec![0] });
+    let (topic, topic_id) = s.name_or_id(v >= 6);
+    let partitions = vec![Default::default()];
     let commit = make!(TxnOffsetCommitRequest {
         transactional_id: id(),
         group_id: name(s.classic),
         producer_id: producer,
-        topics: one!(TxnOffsetCommitRequestTopic { name: name(s.topic), partitions: vec![Default::default()] }),
+        topics: one!(TxnOffsetCommitRequestTopic { name: topic, topic_id: topic_id, partitions: partitions }),
     });
     vec![
         ask!("idempotent", InitProducerIdRequest { transactional_id: None }),
