@@ -74,6 +74,8 @@ pub(crate) struct Group {
     awaiting_join: usize,
     /// The initial delay in which a previously empty group waits for more members. Set only in PreparingRebalance.
     initial: Option<InitialDelay>,
+    /// Whether the last rebalance has removed a member that had not joined again in time.
+    has_removed_late_member: bool,
     offsets: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     staged: staged::StagedOffsets,
     /// The value of the group's latest metadata record, if it has one.
@@ -118,6 +120,7 @@ impl Group {
             supported: BTreeMap::new(),
             awaiting_join: 0,
             initial: None,
+            has_removed_late_member: false,
             offsets: BTreeMap::new(),
             staged: BTreeMap::new(),
             persisted: None,

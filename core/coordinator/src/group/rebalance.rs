@@ -19,6 +19,13 @@ use crate::state::GroupState;
 /// a loop.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
+/// The minimum time to wait for members to rejoin if the previous rebalance has removed a late member. It is longer
+/// than the clients' default heartbeat interval of 3 s.
+///
+/// A member learns of a rebalance from its next heartbeat. With a shorter rebalance timeout it is removed before that,
+/// joins again, and so removes the others in turn, without end.
+const WAIT_AFTER_REMOVAL: Duration = Duration::from_secs(4);
+
 impl Group {
     pub(super) fn enter_state(&mut self, next: GroupState, work: &GroupContext<'_>) {
         debug_assert!(self.state.may_become(next), "{} to {next}", self.state);
@@ -64,7 +71,8 @@ impl Group {
         } else if self.has_all_joined() {
             self.complete_join(work);
         } else {
-            work.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout());
+            let least = if self.has_removed_late_member { WAIT_AFTER_REMOVAL } else { Duration::ZERO };
+            work.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout().max(least));
         }
     }
 
@@ -113,6 +121,7 @@ impl Group {
         work.cancel(&Timer::Join(self.id.clone()));
         let is_gone = |member: &&super::Member| !member.is_awaiting_join() && member.instance_id.is_none();
         let gone: Vec<_> = self.members.values().filter(is_gone).map(|member| member.id.clone()).collect();
+        self.has_removed_late_member = !gone.is_empty();
         for member_id in gone {
             self.remove_member(&member_id, work);
         }
