@@ -39,6 +39,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let wanted = Wanted {
         max_records: if allowed.is_none() || renews { 0 } else { request.max_records.max(1) },
         is_exact: mode == RECORD_LIMIT,
+        batch_size: (mode != RECORD_LIMIT && request.batch_size > 0).then_some(i64::from(request.batch_size)),
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         deadline: deadline::after_ms(cx.now, request.max_wait_ms).min(cx.connection.session_end),

@@ -38,6 +38,8 @@ pub(in crate::api) struct Wanted {
     pub(in crate::api) max_records: i32,
     /// Whether `max_records` also cuts a batch (KIP-1206).
     pub(in crate::api) is_exact: bool,
+    /// The number of records after which a range of acquired offsets ends with its batch; `None` for whole ranges.
+    pub(in crate::api) batch_size: Option<i64>,
     pub(in crate::api) min_bytes: usize,
     pub(in crate::api) max_bytes: usize,
     pub(in crate::api) deadline: Instant,

@@ -31,6 +31,23 @@ pub(super) fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<
     })
 }
 
+/// Splits the `acquired` ranges between the batches in `bytes`, wherever a range has reached `size` offsets.
+pub(super) fn split(bytes: &[u8], acquired: &Acquired, size: i64) -> Vec<(RangeInclusive<Offset>, i16)> {
+    let mut bases = batches(bytes).map(|(header, _)| header.base_offset).peekable();
+    let mut ranges = Vec::with_capacity(acquired.len());
+    for (offsets, count) in acquired {
+        let mut first = *offsets.start();
+        while let Some(base) = bases.next_if(|base| base <= offsets.end()) {
+            if base - first >= size {
+                ranges.push((first..=base - 1, *count));
+                first = base;
+            }
+        }
+        ranges.push((first..=*offsets.end(), *count));
+    }
+    ranges
+}
+
 /// Returns the batches of `pieces` that have `acquired` records, or what `thin` makes of them. Whole batches are copied
 /// only if they are not adjacent.
 pub(super) fn cut(

@@ -25,6 +25,7 @@ use millrace_types::{ErrorCode, Instant};
 use super::apps::planned;
 use super::offer::{MAX_DECOMPRESSED, Offers, ReadSettings, Wanted};
 use super::part::Part;
+use super::records;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::access::Resource;
 use crate::api::{Context, Event, Progress, Step, Waiting};
@@ -263,6 +264,11 @@ impl PendingShareRequest {
                     planned::note_room(cx, &self.key.0, part.own, plan);
                 }
                 part.exchanged(cx, result, &mut budget);
+                if part.plan.is_none()
+                    && let Some(size) = self.wanted.and_then(|wanted| wanted.batch_size)
+                {
+                    part.acquired = records::split(&part.records, &part.acquired, size);
+                }
             }
         }
         let is_withheld = self.parts.iter().any(|part| {

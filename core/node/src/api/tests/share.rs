@@ -268,6 +268,31 @@ fn each_type_of_acknowledgement_takes_effect() {
 }
 
 #[test]
+fn acquired_ranges_are_split_between_batches_by_the_batch_size() {
+    let whole = vec![(0, 5, 1)];
+    for (mode, size, ranges) in [
+        (0, 1, vec![(0, 0, 1), (1, 3, 1), (4, 4, 1), (5, 5, 1)]),
+        (0, 2, vec![(0, 3, 1), (4, 5, 1)]),
+        (0, 6, whole.clone()),
+        (0, 0, whole.clone()),
+        (1, 1, whole),
+    ] {
+        let mut fixture = Fixture::new(&[EARLIEST]);
+        for values in [&["0"][..], &["1", "2", "3"], &["4"], &["5"]] {
+            fixture.produce(0, values);
+        }
+        let (connection, request) = fixture.fetch_request("a", |request| {
+            request.share_acquire_mode = mode;
+            request.batch_size = size;
+        });
+        fixture.world.send(connection, 2, 0, &request);
+        fixture.coordinate();
+        let (_, response) = fixture.world.receive::<ShareFetchRequest>(connection, 2).unwrap();
+        assert_eq!(acquired(&response), ranges, "mode {mode}, size {size}");
+    }
+}
+
+#[test]
 fn a_waiting_fetch_wakes_for_new_and_for_released_records() {
     let mut fixture = Fixture::new(&[]);
     fixture.produce(0, &["before the group"]);
