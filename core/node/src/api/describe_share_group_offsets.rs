@@ -130,7 +130,8 @@ fn describe(id: GroupId, result: Offsets) -> Group {
         if offset.error == ErrorCode::TopicAuthorizationFailed {
             (partition.error_code, partition.error_message) = explain(offset.error);
         }
-        partition.with_start_offset(offset.start).with_leader_epoch(offset.leader_epoch)
+        // Kafka reports the epoch 0 for a partition without a start offset.
+        partition.with_start_offset(offset.start).with_leader_epoch(offset.leader_epoch.max(0))
     };
     let topic = |topic: ShareTopic| {
         Topic::default()

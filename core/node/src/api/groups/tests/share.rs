@@ -4,7 +4,9 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
 
 use super::*;
 
@@ -81,6 +83,21 @@ fn start_offsets_are_altered_described_and_deleted() {
     assert_eq!([(); 2].map(|()| apis.ask(0, &delete).responses[0].error_code), [0, unknown]);
     assert!(apis.ask(0, &describe).groups[0].topics.is_empty());
     assert_eq!(apis.ask(0, &delete.with_group_id(group("none"))).error_code, ErrorCode::GroupIdNotFound.code());
+}
+
+#[test]
+fn a_partition_without_a_start_offset_is_described_as_in_kafka() {
+    let mut apis = GroupApis::with_offsets_topic();
+    apis.world.finalize();
+    for name in ["t", "none"] {
+        let asked =
+            DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(topic(name)).with_partitions(vec![0]);
+        let asked =
+            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group("g")).with_topics(Some(vec![asked]));
+        let response = apis.ask(0, &DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]));
+        let found = &response.groups[0].topics[0].partitions[0];
+        assert_eq!((found.error_code, found.start_offset, found.leader_epoch), (0, -1, 0));
+    }
 }
 
 #[test]
