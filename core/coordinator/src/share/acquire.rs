@@ -75,16 +75,27 @@ impl FetchLimit {
         if self.is_exact { size.min(self.wanted).max(0) } else { size }
     }
 
-    /// Takes the first records of a suspect `run` that lie below `end`. The call then acquires nothing else.
-    fn take_suspects(&mut self, run: &RecordRun, end: Offset) -> Option<RecordRun> {
-        let is_last = is_last(run, self.delivery_limit);
-        if self.has_records || self.wanted <= 0 || end <= run.first || (is_last && self.holds_suspects) {
-            return None;
+    /// Takes half of the free records of `runs` that are as suspect as the `first` free run and follow it, as far as
+    /// they lie below `end`. The call then acquires nothing else.
+    fn take_suspects(&mut self, first: &RecordRun, runs: &[RecordRun], end: Offset) -> Vec<RecordRun> {
+        let is_last = is_last(first, self.delivery_limit);
+        if self.has_records || self.wanted <= 0 || end <= first.first || (is_last && self.holds_suspects) {
+            return Vec::new();
         }
-        let halvings = (run.count - suspect_from(self.delivery_limit) + 1).min(62);
-        let size = if is_last { 1 } else { (run.len() >> halvings).clamp(1, self.wanted) };
+        let alike = runs.iter().filter(|run| run.is_free()).take_while(|run| run.count == first.count);
+        let half = alike.clone().map(RecordRun::len).sum::<i64>() / 2;
+        let mut rest = if is_last { 1 } else { half.clamp(1, self.wanted) };
         self.wanted = 0;
-        Some(run.part(run.first, (run.first + size).min(end) - 1))
+        let mut taken = Vec::new();
+        for run in alike {
+            if rest == 0 || run.first >= end {
+                break;
+            }
+            let part = run.part(run.first, (run.first + rest).min(end) - 1);
+            rest -= part.len();
+            taken.push(part);
+        }
+        taken
     }
 }
 
@@ -136,7 +147,7 @@ impl Delivery {
         let taken = match suspect.cloned() {
             _ if is_queue => self.take_jobs(offer, demand),
             Some(run) if Some(run.first) == self.first_available() => {
-                demand.take_suspects(&run, offer.read_end(run.first)).into_iter().collect()
+                demand.take_suspects(&run, &self.runs, offer.read_end(run.first))
             }
             other => {
                 let room = planned.is_none().then(|| self.room(rules));
@@ -145,7 +156,9 @@ impl Delivery {
         };
         demand.has_records |= !taken.is_empty();
         let spans: Vec<Offsets> = taken.iter().map(|run| run.first..=run.last).collect();
-        spans.iter().for_each(|span| self.queue.ended.contest(span));
+        for span in &spans {
+            self.queue.ended.contest(span);
+        }
         self.queue.is_turn_of_new_jobs &= taken.iter().all(|run| run.count > 0);
         let locked =
             |run: RecordRun| RecordRun { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };

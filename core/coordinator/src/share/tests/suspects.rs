@@ -56,3 +56,28 @@ fn suspects_come_in_smaller_portions_and_apart_from_other_records() {
     stage.acknowledge("b", &[(0, 0, ACCEPT)]);
     assert_eq!(stage.fetch("b", 500, thirty()), [(1, 1, 5)]);
 }
+
+#[test]
+fn each_further_failure_halves_the_portion() {
+    let mut stage = Stage::new(|config| config.share.delivery_limit = 10);
+    for (count, size) in (1..).zip([500, 500, 500, 500, 500, 250, 125, 62, 31, 1]) {
+        assert_eq!(stage.fetch("a", 500, offer(0, 500, &[0..=499])), [(0, size - 1, count)]);
+        stage.acknowledge("a", &[(0, size - 1, RELEASE)]);
+    }
+}
+
+#[test]
+fn scattered_suspects_share_a_response_as_far_as_they_are_offered() {
+    let scattered = || offer(0, 30, &[0..=1, 5..=6, 10..=11, 15..=16, 20..=21]);
+    for (last_offer, portion) in [
+        (scattered(), vec![(0, 1, 4), (5, 6, 4), (10, 10, 4)]),
+        (offer(0, 6, &[0..=1, 5..=5]), vec![(0, 1, 4), (5, 5, 4)]),
+    ] {
+        let mut stage = Stage::new(|_| {});
+        for _ in 0..3 {
+            let held = stage.fetch("a", 500, scattered());
+            stage.acknowledge("a", &held.iter().map(|run| (run.0, run.1, RELEASE)).collect::<Vec<_>>());
+        }
+        assert_eq!(stage.fetch("a", 500, last_offer), portion);
+    }
+}
