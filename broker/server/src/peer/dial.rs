@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
+use millrace_cluster::trust::CertifiedName;
 use millrace_types::BrokerId;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -63,6 +64,10 @@ async fn secure(io: &Io, broker: BrokerId, stream: TcpStream) -> io::Result<Peer
     }
     let why = match handshakes.run(PeerStream::dialed(tls.clone(), stream)).await {
         Ok(stream) if stream.may_be(broker, &io.cluster_id) => return Ok(stream),
+        // The members learn of an admission before the new broker does, so this needs no warning.
+        Ok(stream) if stream.name() == Some(&CertifiedName::Newcomer) => {
+            return Err(io::Error::other("it has not finished joining"));
+        }
         Ok(_) => OTHER_BROKER,
         Err(error) => advice(&error).unwrap_or(CLOSED),
     };
