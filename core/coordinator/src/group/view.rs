@@ -8,8 +8,8 @@ use crate::state::{GroupState, GroupType};
 use crate::streams_group::STREAMS;
 
 impl Group {
-    /// The group's entry in a `DescribeGroups` response. Member metadata and assignments are included only while the
-    /// group is stable, because during a rebalance they would mix the old and the new generation.
+    /// The group's entry in a `DescribeGroups` response. The members' metadata is included only while the group is
+    /// stable. During a rebalance, a member has its last assignment, whose partitions it may still be reading.
     pub(crate) fn describe(&self) -> DescribedGroup {
         let is_stable = self.state == GroupState::Stable;
         let protocol = if is_stable { self.protocol.as_deref() } else { None };
@@ -19,7 +19,7 @@ impl Group {
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             metadata: member.metadata(protocol),
-            assignment: if is_stable { member.assignment.clone() } else { bytes::Bytes::new() },
+            assignment: member.assignment.clone(),
         };
         DescribedGroup {
             group: self.id.clone(),
