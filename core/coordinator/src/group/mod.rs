@@ -87,6 +87,9 @@ pub(crate) struct Group {
     streams: Option<Box<StreamsGroup>>,
     /// Whether the members were restored from a record that was written before their rebalance.
     is_unassigned: bool,
+    /// Whether this coordinator has served a commit. As in Kafka, the group then outlasts its last offset, until it is
+    /// deleted or the next scan for expired offsets finds it.
+    has_served_commit: bool,
     usage: Usage,
     /// `None` while the shard changes the group.
     pub(crate) charges: Option<Charges>,
@@ -127,6 +130,7 @@ impl Group {
             consumer: None,
             streams: None,
             is_unassigned: false,
+            has_served_commit: false,
             usage: Usage::default(),
             charges: None,
         }
@@ -146,6 +150,7 @@ impl Group {
     /// Whether the group holds no state, so that it can be removed without any client noticing.
     pub(crate) fn is_unused(&self) -> bool {
         self.state == GroupState::Empty
+            && !self.has_served_commit
             && self.pending.is_empty()
             && self.offsets.is_empty()
             && self.staged.is_empty()

@@ -275,6 +275,17 @@ fn offsets_expire_a_retention_after_the_last_member_has_left_and_then_the_group(
 }
 
 #[test]
+fn a_group_that_never_had_members_outlasts_its_offsets_until_the_next_scan() {
+    let mut stage = Stage::new(|config| config.offsets_retention_check_interval = Duration::from_secs(1));
+    assert_eq!(stage.commit("", -1, 0), ErrorCode::None);
+    let topics = vec![TopicPartitions { name: "a".into(), partitions: vec![0] }];
+    stage.ask(GroupRequest::DeleteOffsets(DeleteOffsets { group: "g".into(), topics }));
+    assert_eq!((stage.shard.len(), stage.shard.offsets()), (1, 0));
+    stage.pass(1_000);
+    assert!(stage.shard.is_empty());
+}
+
+#[test]
 fn the_records_of_a_join_are_one_batch_in_the_format_of_kafka() {
     let mut stage = Stage::new(|_| {});
     stage.set_topic("a", 1);
