@@ -106,7 +106,9 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
                     let with_id = |topic: &FetchedTopic| {
                         Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.public_id().0))
                     };
-                    response.topics.extend(topics.iter().filter_map(with_id));
+                    // As in Kafka, the unknown topics come last.
+                    let unknown = std::mem::take(&mut response.topics);
+                    response.topics = topics.iter().filter_map(with_id).chain(unknown).collect();
                 }
                 Ok(topics) => response.topics = topics.iter().map(new_topic).collect(),
                 Err(error) => {

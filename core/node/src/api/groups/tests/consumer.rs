@@ -85,7 +85,7 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
             group.topics.iter().map(|at| (at.topic_id, at.partitions[0].committed_offset, at.partitions[0].error_code));
         (group.error_code, topics.collect::<Vec<_>>())
     };
-    assert_eq!(fetch(2, Some(ids.map(wanted).to_vec())), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
+    assert_eq!(fetch(2, Some(ids.map(wanted).to_vec())), (0, vec![(topic, 7, 0), (ids[0], -1, unknown)]));
     assert_eq!(fetch(2, None), (0, vec![(topic, 7, 0)]));
     assert_eq!(fetch(1, None), (ErrorCode::StaleMemberEpoch.code(), vec![]));
 }
