@@ -55,7 +55,7 @@ fn describe(group: DescribedConsumerGroup, version: i16) -> DescribedGroup {
             .with_client_id(string(&member.client_id))
             .with_client_host(string(&member.client_host))
             .with_subscribed_topic_names(member.topics.iter().map(|name| TopicName(string(name))).collect())
-            .with_subscribed_topic_regex(member.pattern.as_deref().map(string))
+            .with_subscribed_topic_regex(Some(string(member.pattern.as_deref().unwrap_or_default())))
             .with_assignment(assignment(member.assignment))
             .with_target_assignment(assignment(member.target))
             // The type is 0 for the classic protocol, 1 for the consumer protocol, and -1 for unknown (KIP-1099).

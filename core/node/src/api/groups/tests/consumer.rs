@@ -43,6 +43,7 @@ fn a_member_joins_and_is_shown_by_every_api() {
             ("Stable", "uniform", 2)
         );
         assert_eq!(groups[0].members[0].target_assignment.topic_partitions[0].topic_name.as_str(), "t");
+        assert_eq!(groups[0].members[0].subscribed_topic_regex.as_deref(), Some(""));
         assert_eq!(groups[0].members[0].member_type, if version == 0 { -1 } else { 1 });
         assert_eq!(groups[1].error_code, ErrorCode::GroupIdNotFound.code());
 
