@@ -16,13 +16,13 @@ use crate::incremental::millis;
 use crate::member_id::MemberIds;
 use crate::record::{
     ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Subscription,
-    by_topic, encode_assignment,
+    by_topic, encode_assignment_for,
 };
 use crate::request::{Heartbeat, JoinGroup, JoinProtocol, LeavingMember, SyncGroup};
 use crate::response::{JoinedGroup, LeftMember, SyncedGroup};
 use crate::work::GroupContext;
 
-/// The member id and the error for the response to a refused `JoinGroup`.
+/// The member id and the error for the response to a refused `JoinGroup`. Only `MEMBER_ID_REQUIRED` has an id.
 type RefusedJoin = (Arc<str>, ErrorCode);
 
 impl ConsumerGroup {
@@ -34,7 +34,7 @@ impl ConsumerGroup {
         protocols: Vec<JoinProtocol>,
         work: &mut GroupContext<'_>,
     ) -> Result<JoinedGroup, RefusedJoin> {
-        let refuse = |error| (request.member_id.clone(), error);
+        let refuse = |error| (Arc::<str>::from(""), error);
         let first = if self.accepts(request, work) { protocols.first() } else { None };
         let decoded =
             first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
@@ -102,7 +102,7 @@ impl ConsumerGroup {
             (Some(instance_id), true) => Ok((ids.draw(instance_id), self.statics.get(instance_id).cloned())),
             (Some(instance_id), false) => match self.find(&id, Some(instance_id)) {
                 Ok(_) => Ok((id.clone(), Some(id))),
-                Err(error) => Err((id, error)),
+                Err(error) => Err(("".into(), error)),
             },
             // The new id is not remembered, because this kind of group accepts any id from a joining member.
             (None, true) if request.requires_known_member_id => {
@@ -127,7 +127,12 @@ impl ConsumerGroup {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let assignment = classic_assignment(current.assigned.keys(), work.catalog);
+        // The assignment is outdated, so the member joins again at once. Its timeout keeps running meanwhile.
+        if current.epoch < self.target_epoch.epoch && current.progress != Progress::Revoking {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        let subscription = classic.protocols.first().map(|first| first.metadata.clone()).unwrap_or_default();
+        let assignment = classic_assignment(current.assigned.keys(), &subscription, work.catalog);
         // A member that must give up partitions keeps its timeout, until it joins again without them.
         if current.progress != Progress::Revoking {
             self.deadlines.rebalances.cancel(id);
@@ -203,11 +208,13 @@ pub(super) fn resolve(topics: &NamedPartitions, catalog: &dyn Catalog) -> Partit
     partitions
 }
 
-/// Encodes sorted partitions as the assignment of a classic member, without those of deleted topics.
+/// Encodes sorted partitions as the assignment of a classic member, without those of deleted topics. The assignment
+/// has the version of `subscription`.
 pub(super) fn classic_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    subscription: &[u8],
     catalog: &dyn Catalog,
 ) -> Bytes {
     let named = by_topic(partitions).into_iter().filter_map(|(id, numbers)| Some((catalog.public_name(id)?, numbers)));
-    encode_assignment(&named.collect())
+    encode_assignment_for(&named.collect(), subscription)
 }

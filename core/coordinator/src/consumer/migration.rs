@@ -81,8 +81,8 @@ impl ConsumerGroup {
         let mut group = Self::new(id);
         changes.into_iter().for_each(|change| group.write(change, work));
         group.loaded(work);
-        // The members' rebalance may have been interrupted, so their assignment cannot be trusted to be complete.
-        group.raise_epoch(work);
+        // The members' rebalance may have been interrupted, so the group needs a new assignment. Its epoch has no hash
+        // of the topics yet, so the next heartbeat raises it.
         group
     }
 
@@ -98,6 +98,7 @@ impl ConsumerGroup {
         for (id, member) in &self.members {
             let classic = member.classic.as_ref()?;
             let owned: Partitions = self.current.get(id)?.owned().copied().collect();
+            let subscription = &classic.protocols.iter().find(|offered| offered.name == protocol)?.metadata;
             let value = MemberValue {
                 member_id: id.clone(),
                 instance_id: member.instance_id.clone(),
@@ -105,8 +106,8 @@ impl ConsumerGroup {
                 client_host: member.client_host.clone(),
                 rebalance_timeout_ms: member.rebalance_timeout_ms,
                 session_timeout_ms: classic.session_timeout_ms,
-                subscription: classic.protocols.iter().find(|offered| offered.name == protocol)?.metadata.clone(),
-                assignment: classic_assignment(&owned, catalog),
+                subscription: subscription.clone(),
+                assignment: classic_assignment(&owned, subscription, catalog),
             };
             members.push((value, classic.protocols.clone()));
         }

@@ -58,7 +58,7 @@ impl ConsumerGroup {
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             metadata: encode_subscription(&member.subscription.names),
-            assignment: classic_assignment(self.owned_by(id), catalog),
+            assignment: classic_assignment(self.owned_by(id), &[], catalog),
         };
         DescribedGroup {
             group: self.id.clone(),

@@ -66,9 +66,18 @@ pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<(NamedPartitions, bool),
     Ok((partitions, user_data.is_some_and(|data| !data.is_empty() && !data.starts_with(PARTITION_COUNTS))))
 }
 
-/// Encodes a `ConsumerProtocolAssignment` of version 0, which every client reads. Later versions have the same fields.
+/// The newest version of subscriptions and assignments. All versions of an assignment have the same fields.
+const NEWEST_VERSION: i16 = 3;
+
+/// Encodes a `ConsumerProtocolAssignment` of version 0, which every client reads.
 pub(crate) fn encode_assignment(topics: &NamedPartitions) -> Bytes {
-    let mut writer = Writer::new(0, 64);
+    encode_assignment_for(topics, &[])
+}
+
+/// Encodes a `ConsumerProtocolAssignment` in the version of the member's `subscription`, or in version 0 without one.
+pub(crate) fn encode_assignment_for(topics: &NamedPartitions, subscription: &[u8]) -> Bytes {
+    let version = Reader::new(subscription).int16("version").unwrap_or(0);
+    let mut writer = Writer::new(version.clamp(0, NEWEST_VERSION), 64);
     writer.count(topics.len());
     for (name, partitions) in topics {
         writer.string(name);

@@ -37,7 +37,8 @@ pub(crate) use assignment::{CurrentValue, Partitions, by_topic, decode_target, e
 pub(crate) use consumer_key::ConsumerKey;
 pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};
 pub(crate) use embedded::{
-    ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_subscription,
+    ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_assignment_for,
+    encode_subscription,
 };
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;

@@ -68,6 +68,7 @@ fn a_group_with_a_static_member_is_upgraded_and_downgraded() {
     let mut stage = Stage::new(|_| {});
     let (id, generation, _) = rebalance(&mut stage, fixed("", &[]), everything());
     let epoch = stage.beat(full("new", 0, &[])).unwrap().epoch;
+    assert_eq!(epoch, generation + 1, "the conversion and the new member share one epoch");
     stage.restart();
     assert_eq!(stage.commit(&id, generation, 3), ErrorCode::None);
     assert_eq!(heartbeat(&mut stage, &id, generation), ErrorCode::RebalanceInProgress);
@@ -87,6 +88,21 @@ fn a_group_with_a_static_member_is_upgraded_and_downgraded() {
     assert_eq!(heartbeat(&mut stage, &id, generation), ErrorCode::RebalanceInProgress, "two partitions have no owner");
     assert_eq!(rebalance(&mut stage, fixed(&id, &[0, 1]), everything()), (id, generation + 1, vec![0, 1, 2, 3]));
     assert_eq!(stage.shard.offsets(), 2);
+}
+
+#[test]
+fn a_classic_member_syncs_only_a_current_assignment_in_the_version_of_its_subscription() {
+    let mut stage = Stage::new(|_| {});
+    stage.beat(full("new", 0, &[])).unwrap();
+    let (id, generation, _) = rebalance(&mut stage, join("", &[]), Bytes::new());
+    let GroupResponse::Sync(synced) = stage.ask(sync(&id, generation, vec![])) else { panic!("no sync") };
+    assert_eq!(synced.assignment[..2], [0, 1]);
+    stage.beat(full("newer", 0, &[])).unwrap();
+    let GroupResponse::Sync(synced) = stage.ask(sync(&id, generation, vec![])) else { panic!("no sync") };
+    assert_eq!(synced.error, ErrorCode::RebalanceInProgress);
+    let worker = JoinGroup { protocol_type: "connect".into(), ..join(&id, &[]) };
+    let GroupResponse::Join(joined) = stage.ask(GroupRequest::Join(worker)) else { panic!("no join") };
+    assert_eq!((joined.error, &*joined.member_id), (ErrorCode::InconsistentGroupProtocol, ""));
 }
 
 #[test]
