@@ -8,7 +8,7 @@ use super::{Change, ConsumerGroup};
 use crate::config::ConsumerTiming;
 use crate::incremental::duration;
 use crate::memory::{COPIES, next_member_memory};
-use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, RecordKey};
+use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, RecordKey, Subscription};
 use crate::response::Refusal;
 use crate::work::{GroupContext, Timer};
 
@@ -40,8 +40,14 @@ impl ConsumerGroup {
     pub(super) fn put_member(&mut self, id: &Arc<str>, member: ConsumerMember, work: &mut GroupContext<'_>) {
         let old = self.members.get(id);
         let is_new = old.is_none();
-        let is_relevant =
-            old.is_none_or(|old| old.subscription != member.subscription || old.assignor != member.assignor);
+        let is_relevant = match old {
+            Some(old) => old.subscription != member.subscription || old.assignor != member.assignor,
+            None => member.subscription != Subscription::default(),
+        };
+        let may_lose_topics = old.is_some_and(|old| {
+            old.subscription.pattern != member.subscription.pattern
+                || !old.subscription.names.is_subset(&member.subscription.names)
+        });
         self.write(Change::Member(id.clone(), Some(member)), work);
         if is_new {
             self.write(Change::Current(id.clone(), Some(CurrentValue::default())), work);
@@ -50,7 +56,7 @@ impl ConsumerGroup {
             self.follow_patterns(work);
             self.raise_epoch(work);
         }
-        if is_relevant && !is_new {
+        if may_lose_topics {
             // The member must not go on receiving topics that it has unsubscribed from, so the usual delay is skipped.
             self.assign(work);
         }

@@ -2,7 +2,7 @@
 //!
 //! After the group epoch has risen, the next heartbeat runs the assignor, at most once in
 //! `group.consumer.assignment.interval.ms`. It runs without that wait when an empty group gets a member, or when a
-//! member changes its subscription.
+//! member drops a topic or changes its pattern.
 //!
 //! A group's state counts against its owner's share of memory. If a new assignment or the list of a pattern's matches
 //! does not fit, the group keeps the previous one, and the broker warns.

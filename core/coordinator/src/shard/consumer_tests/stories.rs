@@ -159,6 +159,24 @@ fn members_that_join_together_share_one_assignment() {
 }
 
 #[test]
+fn only_a_member_that_drops_a_topic_skips_the_assignment_interval() {
+    let mut stage = Stage::new(|config| config.consumer.timing.assignment_interval = Duration::from_secs(1));
+    let to = |names: Vec<Arc<str>>| ConsumerHeartbeat { topics: Some(names), ..plain("one", 2) };
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(told(stage.beat(to(vec!["a".into(), "b".into()]))), (2, None));
+    assert_eq!(told(stage.beat(to(vec!["b".into()]))), (2, Some(vec![])));
+}
+
+#[test]
+fn a_new_member_without_topics_causes_no_rebalance() {
+    let mut stage = Stage::new(|_| {});
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(told(stage.beat(ConsumerHeartbeat { topics: Some(vec![]), ..full("two", 0, &[]) })), (2, Some(vec![])));
+    stage.restart();
+    assert_eq!(stage.describe().unwrap().state, ConsumerState::Stable);
+}
+
+#[test]
 fn a_pattern_matches_whole_names_in_slices_and_follows_the_topics() {
     let mut stage = Stage::new(|_| {});
     stage.topics.topics.extend((0..10_000).map(|at| (Arc::from(format!("topic-{at}")), (100 + at, 1))));
