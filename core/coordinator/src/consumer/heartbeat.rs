@@ -27,13 +27,8 @@ use crate::request::ConsumerHeartbeat;
 use crate::response::{ConsumerHeartbeatResult, Refusal};
 use crate::work::GroupContext;
 
-/// Checks the parts of a request that do not depend on the members of the group. `group` is the request's group, if it
-/// exists. A pattern that the group has resolved before is not compiled again.
-pub(crate) fn check_heartbeat(
-    request: &ConsumerHeartbeat,
-    group: Option<&ConsumerGroup>,
-    config: &ConsumerConfig,
-) -> Result<(), Refusal> {
+/// Checks the parts of a request that do not depend on the members of the group.
+pub(crate) fn check_heartbeat(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<(), Refusal> {
     let is_empty = |text: &Option<Arc<str>>| text.as_deref() == Some("");
     let is_joining = request.epoch == 0;
     let required = [&request.group, &request.member_id, &request.client_id, &request.client_host];
@@ -65,18 +60,7 @@ pub(crate) fn check_heartbeat(
         let text = format!("The assignor is not one of: {}.", offered().collect::<Vec<_>>().join(", "));
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, &text));
     }
-    let is_known = |pattern: &str| group.is_some_and(|group| group.patterns.contains_key(pattern));
-    match request.pattern.as_deref() {
-        Some(pattern) if !pattern.is_empty() && !is_known(pattern) => {
-            Pattern::of_topics(pattern).map(drop).map_err(|reason| {
-                Refusal::new(
-                    ErrorCode::InvalidRegularExpression,
-                    &format!("The regular expression is not valid: {reason}."),
-                )
-            })
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Returns `member` with the changes of `request`. A field that the request leaves out is unchanged (groups A4).
@@ -122,6 +106,7 @@ impl ConsumerGroup {
         let member = member_of(request, kept.unwrap_or_default());
         let has_changed = old != Some(&member);
         if has_changed {
+            self.check_pattern(request)?;
             self.check_capacity(id, &member, predecessor.as_ref(), work)?;
         }
         if let Some(old_id) = predecessor.filter(|old_id| old_id != id) {
@@ -151,6 +136,20 @@ impl ConsumerGroup {
             interval: self.interval(current, work),
             assignment,
         })
+    }
+
+    /// Checks the request's pattern, unless the group has resolved it before. A removed or fenced member must learn of
+    /// its removal first, as in Kafka, so this is no part of [`check_heartbeat`].
+    pub(crate) fn check_pattern(&self, request: &ConsumerHeartbeat) -> Result<(), Refusal> {
+        match request.pattern.as_deref() {
+            Some(pattern) if !pattern.is_empty() && !self.patterns.contains_key(pattern) => {
+                Pattern::of_topics(pattern).map(drop).map_err(|reason| {
+                    let text = format!("The regular expression is not valid: {reason}.");
+                    Refusal::new(ErrorCode::InvalidRegularExpression, &text)
+                })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the member whose place a joining member takes: itself, or the previous process of a static member.

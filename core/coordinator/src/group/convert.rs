@@ -88,7 +88,9 @@ impl Group {
         if self.consumer.is_none() && request.epoch == 0 {
             // A member that will be refused must not convert the group.
             let member = member_of(request, ConsumerMember::default());
-            ConsumerGroup::new(self.id.clone()).check_capacity(&request.member_id, &member, None, work)?;
+            let empty = ConsumerGroup::new(self.id.clone());
+            empty.check_pattern(request)?;
+            empty.check_capacity(&request.member_id, &member, None, work)?;
             self.upgrade(request, work)?;
         }
         // Clients join again after `UNKNOWN_MEMBER_ID`. Kafka's `GROUP_ID_NOT_FOUND` would stop the application.

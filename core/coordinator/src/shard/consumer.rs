@@ -36,7 +36,7 @@ impl GroupShard {
         mut request: ConsumerHeartbeat,
         out: &mut Outcome,
     ) -> Result<ConsumerHeartbeatResult, Refusal> {
-        check_heartbeat(&request, self.groups.get(&request.group).and_then(Group::consumer), &self.config.consumer)?;
+        check_heartbeat(&request, &self.config.consumer)?;
         if self.refuses_consumers(&request.group) {
             return Err(Refusal::new(
                 ErrorCode::GroupIdNotFound,

@@ -60,6 +60,18 @@ fn lost_responses_cost_no_rebalance() {
 }
 
 #[test]
+fn a_pattern_is_checked_after_the_member_and_its_epoch() {
+    let mut stage = revoking();
+    for (request, error) in [
+        (plain("three", 3), ErrorCode::UnknownMemberId),
+        (plain("two", 9), ErrorCode::FencedMemberEpoch),
+        (plain("two", 3), ErrorCode::InvalidRegularExpression),
+    ] {
+        assert_eq!(stage.beat(ConsumerHeartbeat { pattern: Some("(".into()), ..request }), Err(error));
+    }
+}
+
+#[test]
 fn a_late_heartbeat_releases_no_partition() {
     let mut stage = revoking();
     let late = full("one", 3, &[0, 1]);
