@@ -43,6 +43,7 @@ fn a_member_joins_and_is_shown_by_every_api() {
             ("Stable", "uniform", 2)
         );
         assert_eq!(groups[0].members[0].target_assignment.topic_partitions[0].topic_name.as_str(), "t");
+        assert_eq!(groups[0].members[0].subscribed_topic_regex.as_deref(), Some(""));
         assert_eq!(groups[0].members[0].member_type, if version == 0 { -1 } else { 1 });
         assert_eq!(groups[1].error_code, ErrorCode::GroupIdNotFound.code());
 
@@ -85,7 +86,7 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
             group.topics.iter().map(|at| (at.topic_id, at.partitions[0].committed_offset, at.partitions[0].error_code));
         (group.error_code, topics.collect::<Vec<_>>())
     };
-    assert_eq!(fetch(2, Some(ids.map(wanted).to_vec())), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
+    assert_eq!(fetch(2, Some(ids.map(wanted).to_vec())), (0, vec![(topic, 7, 0), (ids[0], -1, unknown)]));
     assert_eq!(fetch(2, None), (0, vec![(topic, 7, 0)]));
     assert_eq!(fetch(1, None), (ErrorCode::StaleMemberEpoch.code(), vec![]));
 }
