@@ -215,8 +215,8 @@ impl TransactionShard {
             }
             TransactionFlow::V2 => {
                 let known = self.state_of(&end.id, Some(end.producer), is_commit);
-                if let Some(producer) = known.and_then(|stored| repeated_end(&stored, end)) {
-                    return Ok(Some(TransactionResponse::Producer(producer)));
+                if let Some(answer) = known.and_then(|stored| late_end(&stored, end)) {
+                    return answer.map(|producer| Some(TransactionResponse::Producer(producer)));
                 }
                 let stored = self.current(&end.id, end.producer, is_commit)?;
                 match (stored.state, end.outcome) {
@@ -224,9 +224,11 @@ impl TransactionShard {
                     (Empty | Complete(_), TransactionOutcome::Commit) => return Err(ErrorCode::InvalidTxnState),
                     // A client cannot know whether a failed write has begun a transaction, so it may abort without one.
                     // The new epoch fences that write if it is still on its way.
-                    (Ongoing, _) | (Empty | Complete(_), TransactionOutcome::Abort) => {
-                        stored.prepared(end.outcome, end.flow).with_next_epoch(&*self.ids)?
+                    (Empty | Complete(_), TransactionOutcome::Abort) => {
+                        let abort = TransactionMetadata { started: now.wall, ..stored.prepared(end.outcome, end.flow) };
+                        abort.with_next_epoch(&*self.ids)?
                     }
+                    (Ongoing, _) => stored.prepared(end.outcome, end.flow).with_next_epoch(&*self.ids)?,
                 }
             }
         };
@@ -251,11 +253,17 @@ impl TransactionShard {
     }
 }
 
-/// If `end` repeats the request that has ended the latest transaction in the new flow, returns the answer to that
-/// request.
-fn repeated_end(stored: &TransactionMetadata, end: &EndTransaction) -> Option<Producer> {
-    let has_ended_so = stored.state == Prepare(end.outcome) || stored.state == Complete(end.outcome);
+/// Answers a request of the new flow whose transaction has ended already, by an earlier request or by its timeout.
+fn late_end(stored: &TransactionMetadata, end: &EndTransaction) -> Option<Result<Producer, ErrorCode>> {
+    let (Prepare(outcome) | Complete(outcome)) = stored.state else { return None };
     let next = stored.client();
     // A timeout in the old flow may have taken the highest epoch, which no client gets (transactions T7).
-    (has_ended_so && stored.previous == Some(end.producer) && next.epoch < i16::MAX).then_some(next)
+    if stored.previous != Some(end.producer) || next.epoch == i16::MAX {
+        return None;
+    }
+    if outcome == end.outcome {
+        return Some(Ok(next));
+    }
+    // An import only guesses the previous epoch, which may be that of a fenced producer.
+    stored.read.is_none().then_some(Err(ErrorCode::InvalidTxnState))
 }

@@ -101,7 +101,8 @@ fn a_coordinator_can_move_in_each_state() {
         assert_eq!(again, [millrace_types::Marker { coordinator_epoch: host.epoch, ..first.marker }; 2]);
         host.fail_over();
         assert_eq!((host.producer(end(producer, Commit, flow, 1)), host.describe().state), (after, Complete(Commit)));
-        assert!(host.markers().is_empty() && matches!(host.ask(end(producer, Abort, flow, 1)), Failed(_)));
+        assert!(host.markers().is_empty());
+        assert_eq!(host.ask(end(producer, Abort, flow, 1)), Failed(ErrorCode::InvalidTxnState));
     }
 }
 
@@ -184,7 +185,8 @@ fn a_timeout_runs_from_the_start_of_the_transaction() {
         assert_eq!(host.describe().state, Ongoing);
         host.advance(1);
         assert_eq!((host.write_markers().len(), host.shard.counts().timed_out), (3, 1));
-        assert_eq!(host.ask(end(producer, Commit, flow, 1)), FENCED);
+        let refusal = if flow == V1 { FENCED } else { Failed(ErrorCode::InvalidTxnState) };
+        assert_eq!(host.ask(end(producer, Commit, flow, 1)), refusal);
         let aborted = if flow == V1 { FENCED } else { TransactionResponse::Producer(next(producer, 1)) };
         assert_eq!(host.ask(end(producer, Abort, flow, 1)), aborted);
     }
@@ -295,7 +297,8 @@ fn only_the_new_flow_may_abort_without_a_transaction() {
     }
     assert_eq!(host.describe().state, Empty);
     assert_eq!(host.producer(end(producer, Abort, V2, 1)), next(producer, 1));
-    assert_eq!(host.describe().state, Complete(Abort));
+    let described = host.describe();
+    assert_eq!((described.state, described.started), (Complete(Abort), host.now.wall));
 }
 
 #[test]

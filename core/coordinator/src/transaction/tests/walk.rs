@@ -110,6 +110,11 @@ impl Walk {
         let mut client = sent;
         client.step = match (response, sent.step) {
             (Failed(ErrorCode::ConcurrentTransactions | ErrorCode::NotEnoughReplicas), step) => step,
+            (Failed(ErrorCode::InvalidTxnState), Step::End(Commit)) if sent.flow == V2 => {
+                self.decide(sent.transaction, Abort);
+                self.clients.remove(at);
+                return;
+            }
             (Failed(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping), _) => {
                 self.clients.remove(at);
                 return;
