@@ -70,6 +70,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let begun = if committing.commit.topics.iter().all(|topic| topic.partitions.is_empty()) {
         Err(ErrorCode::None)
+    } else if committing.commit.group.is_empty() {
+        Err(ErrorCode::InvalidGroupId)
     } else if !image.membership().supports(Feature::Transactions) {
         // No transaction can exist before the cluster's upgrade is finalized.
         Err(ErrorCode::InvalidProducerIdMapping)

@@ -119,3 +119,13 @@ fn a_broker_that_does_not_coordinate_the_group_asks_no_transaction_coordinator()
     let codes = commit_in_transaction(&mut apis, 5, &[], ErrorCode::None);
     assert_eq!(codes, [UNKNOWN_TOPIC, ErrorCode::NotCoordinator.code()]);
 }
+
+#[test]
+fn an_empty_group_id_is_refused_before_a_coordinator_is_asked() {
+    let mut world = coordinating().world;
+    let offsets = TxnOffsetCommitRequestTopic::default().with_name(topic("t"));
+    let offsets = offsets.with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
+    let connection = world.connect();
+    let response = world.request(connection, 5, &TxnOffsetCommitRequest::default().with_topics(vec![offsets]));
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidGroupId.code());
+}
