@@ -38,16 +38,20 @@ pub(super) fn led(view: &PartitionView, epoch: LeaderEpoch) -> Result<LeaderEpoc
 
 /// Checks that the client's leader `epoch` equals the replica's epoch, on leaders and followers alike (KIP-320). An
 /// `epoch` of `-1` skips the comparison. Always fails with `NOT_LEADER_OR_FOLLOWER` if the replica has seen no election
-/// yet (epoch 0). A client may call the first epoch 0, as on Kafka.
+/// yet (epoch 0).
 pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     match view.epoch() {
         0 => Err(ErrorCode::NotLeaderOrFollower),
         _ if epoch == -1 => Ok(()),
-        1 if epoch == EPOCH_ZERO => Ok(()),
-        current if epoch < current => Err(ErrorCode::FencedLeaderEpoch),
+        current if own_epoch(epoch) < current => Err(ErrorCode::FencedLeaderEpoch),
         current if epoch > current => Err(ErrorCode::UnknownLeaderEpoch),
         _ => Ok(()),
     }
+}
+
+/// Returns the leader epoch that a client means by `epoch`. It may call the first epoch 0, as on Kafka.
+pub(super) const fn own_epoch(epoch: LeaderEpoch) -> LeaderEpoch {
+    if epoch == EPOCH_ZERO { 1 } else { epoch }
 }
 
 /// Returns the log's last epoch that is not above a client's `epoch`, and that epoch's end offset; see

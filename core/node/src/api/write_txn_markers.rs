@@ -77,7 +77,7 @@ fn marker(wanted: &WritableTxnMarker) -> Marker {
         // Kafka's tool leaves the version at 0, and names the epoch of the open transaction. A marker of KIP-890 must
         // name a later epoch (KIP-1228).
         flow: if wanted.transaction_version >= 2 { TransactionFlow::V2 } else { TransactionFlow::V1 },
-        coordinator_epoch: wanted.coordinator_epoch,
+        coordinator_epoch: lookup::own_epoch(wanted.coordinator_epoch),
         decided_at: None,
     }
 }

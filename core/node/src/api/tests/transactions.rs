@@ -316,6 +316,7 @@ fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
     let call = fixture.world.answer_routed(ErrorCode::NotEnoughReplicas.into());
     let RoutedCall::WriteMarker { partition: 0, marker, .. } = call else { panic!("{call:?}") };
     assert_eq!((marker.producer.epoch, marker.outcome, marker.decided_at), (3, TransactionOutcome::Abort, None));
+    assert_eq!(marker.coordinator_epoch, 1, "epoch 0 stands for the first epoch");
     let (_, response) = fixture.world.receive::<WriteTxnMarkersRequest>(fixture.connection, 1).expect("a response");
     let errors = response.markers[0].topics[0].partitions.iter().map(|one| ErrorCode::from_code(one.error_code));
     assert_eq!(errors.collect::<Vec<_>>(), [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotEnoughReplicas]);
