@@ -75,7 +75,7 @@ pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot, restored_snapshot};
 pub use recovery::{Recovery, RecoveryInput, TruncatedTail};
 pub use repair::{LogRepair, first_key, recover_log, repair_set_aside};
-pub use segment::{OpenSegments, PassedMarker, Walk, WalkedBatch, intact_prefix, names::STARTS, search_batches};
+pub use segment::{OpenSegments, Walk, WalkedBatch, intact_prefix, names::STARTS, search_batches};
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use swap::Swap;
 pub use view::{ByTime, LogView, ReadError, Slice, Unverified, WarmJob, leading_empty};

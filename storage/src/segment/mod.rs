@@ -36,8 +36,8 @@ pub(crate) use names::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, STARTS, file_
 pub use open::OpenSegments;
 pub(crate) use open::{Account, IDLE_MAX};
 pub(crate) use read::{Range as ReadRange, ReadResult};
+pub use search::search_batches;
 pub(crate) use search::{Pages, SearchResult, SearchTarget, TimestampedOffset};
-pub use search::{PassedMarker, search_batches};
 pub(crate) use verify::{verified_prefix, verify_batch};
 pub(crate) use walk::FileWalk;
 pub use walk::{Walk, WalkedBatch, intact_prefix};

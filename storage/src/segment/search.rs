@@ -59,30 +59,8 @@ pub(crate) struct SearchTarget {
 /// The value is sized for the number of producers that write to one partition concurrently.
 const MAX_DISTRUSTED: usize = 8;
 
-/// The bytes that a search reads behind a transaction marker with a matching timestamp.
-const MAX_BEHIND_MARKER: usize = 1 << 20;
-
-/// The first transaction marker with a matching timestamp that a search has passed, and the bytes since then.
-///
-/// A marker has the broker's time, and the indexes count it. If the records have older times, as in a replay of history,
-/// no index leads past the marker. So the search ends with the marker, as in Kafka, unless a record matches soon.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct PassedMarker(Option<(TimestampedOffset, usize)>);
-
-impl PassedMarker {
-    /// Counts a batch that holds no result. Returns the marker once the search must end.
-    fn pass(&mut self, header: &BatchHeader, is_matching_marker: bool) -> Option<TimestampedOffset> {
-        if is_matching_marker {
-            self.0.get_or_insert_with(|| ((header.latest_timestamp(), header.base_offset, header.leader_epoch), 0));
-        }
-        let (marker, bytes) = self.0.as_mut()?;
-        *bytes += header.size();
-        (*bytes > MAX_BEHIND_MARKER).then_some(*marker)
-    }
-}
-
 impl Segment {
-    /// Searches the segment for a record by timestamp. `marker` is carried from one segment to the next.
+    /// Searches the segment for a record by timestamp.
     ///
     /// # Errors
     /// The file cannot be opened, mapped or read. With `Pages::ReadIn` the error is also stored, and the next search
@@ -90,11 +68,10 @@ impl Segment {
     pub(crate) fn find_timestamp(
         self: &Arc<Self>,
         sought: SearchTarget,
-        marker: &mut PassedMarker,
         pages: Pages,
         epochs: &RwLock<EpochCache>,
     ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
-        let result = self.try_find(sought, marker, pages, epochs);
+        let result = self.try_find(sought, pages, epochs);
         self.keep_failure(pages, result)
     }
 
@@ -115,7 +92,6 @@ impl Segment {
     fn try_find(
         self: &Arc<Self>,
         sought: SearchTarget,
-        marker: &mut PassedMarker,
         pages: Pages,
         epochs: &RwLock<EpochCache>,
     ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
@@ -150,7 +126,7 @@ impl Segment {
             }
             let Some(bytes) = self.batches(at..end, pages)? else { return Ok(SearchResult::Cold) };
             let (len, next) = verified_prefix(&bytes, due, epochs);
-            if let ControlFlow::Break(found) = sought.scan(&bytes.slice(..len), &mut doubted, marker) {
+            if let ControlFlow::Break(found) = sought.scan(&bytes.slice(..len), &mut doubted) {
                 return Ok(SearchResult::Done(found));
             }
             if next >= sought.upto {
@@ -249,19 +225,13 @@ impl Segment {
 }
 
 /// Returns the timestamp, offset and leader epoch of the first record among `offsets` of `batches` that is not older
-/// than `since`. Without `since`, finds the first record with the greatest timestamp. `marker` is carried from one
-/// call of a search to the next.
+/// than `since`. Without `since`, finds the first record with the greatest timestamp.
 #[must_use]
-pub fn search_batches(
-    batches: &Bytes,
-    since: Option<Timestamp>,
-    offsets: Range<Offset>,
-    marker: &mut PassedMarker,
-) -> Option<TimestampedOffset> {
+pub fn search_batches(batches: &Bytes, since: Option<Timestamp>, offsets: Range<Offset>) -> Option<TimestampedOffset> {
     let timestamp = since.or_else(|| greatest(batches, &offsets))?;
     let sought = SearchTarget { timestamp, greatest: since.is_none(), from: offsets.start, upto: offsets.end };
     let mut doubted = VecDeque::new();
-    sought.scan(batches, &mut doubted, marker).break_value().unwrap_or_else(|| sought.among(&doubted))
+    sought.scan(batches, &mut doubted).break_value().unwrap_or_else(|| sought.among(&doubted))
 }
 
 /// The greatest timestamp of the records among `offsets` of `batches`. A batch that lies partly outside is
@@ -280,22 +250,16 @@ fn greatest(batches: &Bytes, offsets: &Range<Offset>) -> Option<Timestamp> {
 
 impl SearchTarget {
     /// Continues a search in `bytes`. `doubted` holds the earlier batches that may contain the record.
-    fn scan(
-        &self,
-        bytes: &Bytes,
-        doubted: &mut VecDeque<Bytes>,
-        marker: &mut PassedMarker,
-    ) -> ControlFlow<Option<TimestampedOffset>> {
+    fn scan(&self, bytes: &Bytes, doubted: &mut VecDeque<Bytes>) -> ControlFlow<Option<TimestampedOffset>> {
         for walked in Walk::new(bytes) {
             let header = &walked.header;
             if header.base_offset >= self.upto {
                 return ControlFlow::Break(self.among(doubted));
             }
             let is_newer = header.latest_timestamp() >= self.timestamp;
-            // A transaction marker often has the log's greatest timestamp. It is then the answer, as in Kafka.
-            let is_hidden = header.is_control() && !self.greatest;
             let has_records = header.last_offset() >= self.from && header.records > 0;
-            if has_records && !is_hidden && (is_newer || !header.has_max_timestamp()) {
+            // A transaction marker counts as a record, as in Kafka. The indexes count its time, so none leads past it.
+            if has_records && (is_newer || !header.has_max_timestamp()) {
                 if doubted.len() > MAX_DISTRUSTED {
                     doubted.pop_front();
                 }
@@ -306,9 +270,6 @@ impl SearchTarget {
                     }
                     doubted.clear();
                 }
-            }
-            if let Some(marker) = marker.pass(header, has_records && is_hidden && is_newer) {
-                return ControlFlow::Break(self.among(doubted).or(Some(marker)));
             }
         }
         ControlFlow::Continue(())

@@ -6,7 +6,7 @@ use super::slice::{TimeQuery, WarmJob};
 use super::{LogView, ReadError};
 use crate::disk::DiskError;
 use crate::index::NO_MAX;
-use crate::segment::{Content, Pages, PassedMarker, SearchResult, SearchTarget, TimestampedOffset};
+use crate::segment::{Content, Pages, SearchResult, SearchTarget, TimestampedOffset};
 
 /// The result of a search by timestamp.
 #[derive(Debug)]
@@ -71,7 +71,6 @@ impl LogView {
         let from = self.local_start();
         let upto = upto.min(self.log_end());
         let sought = SearchTarget { timestamp, greatest, from, upto };
-        let mut marker = PassedMarker::default();
         for segment in self.published.segments.load().iter() {
             if segment.base() >= upto {
                 break;
@@ -79,7 +78,7 @@ impl LogView {
             if !may_hold(&segment.content().read(), &sought) {
                 continue;
             }
-            match segment.find_timestamp(sought, &mut marker, pages, &self.published.epochs)? {
+            match segment.find_timestamp(sought, pages, &self.published.epochs)? {
                 SearchResult::Done(None) => {}
                 found => return Ok(found),
             }

@@ -174,11 +174,7 @@ fn a_deleted_record_never_has_the_greatest_timestamp() {
             for upto in [29, 60] {
                 assert_eq!(found(log.view().max_timestamp(upto)), expected(upto), "{start}..{upto}");
             }
-            assert_eq!(
-                crate::search_batches(&uploaded, None, start..29, &mut Default::default()),
-                expected(29),
-                "{start}"
-            );
+            assert_eq!(crate::search_batches(&uploaded, None, start..29), expected(29), "{start}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_storage::{PassedMarker, search_batches};
+use millrace_storage::search_batches;
 use millrace_types::{Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::part::Part;
@@ -23,7 +23,6 @@ pub struct Search {
     from: Offset,
     /// No record below `from` has a greater timestamp.
     passed: Timestamp,
-    marker: PassedMarker,
 }
 
 impl Search {
@@ -31,7 +30,7 @@ impl Search {
     #[must_use]
     pub fn new(since: Option<Timestamp>) -> Self {
         let bound = since.unwrap_or(Timestamp::MAX);
-        Self { since, bound, from: 0, passed: Timestamp::MIN, marker: PassedMarker::default() }
+        Self { since, bound, from: 0, passed: Timestamp::MIN }
     }
 
     /// The argument of [`Search::new`].
@@ -72,7 +71,7 @@ impl Reader {
         search: &mut Search,
         upto: Offset,
     ) -> Result<Option<TimestampedOffset>, Miss> {
-        let Search { since, bound, from, passed, marker } = search;
+        let Search { since, bound, from, passed } = search;
         let upto = upto.min(log.offsets.end);
         *from = log.offsets.start.max(*from);
         let mut is_below = |timestamp: Timestamp| {
@@ -85,13 +84,12 @@ impl Reader {
             let skips = |part: &Part| part.base >= upto || is_below(part.max_timestamp);
             let Some(blocks) = self.0.lock().find(now, log, from, skips)? else { break };
             let end = blocks.part.id.end.min(upto);
-            let found = search_batches(&blocks.batches(*from, None), *since, *from..end, marker);
+            let found = search_batches(&blocks.batches(*from, None), *since, *from..end);
             let mut cache = self.0.lock();
             cache.keep(now, blocks.part.id, Duration::ZERO);
             match found {
                 Some((_, offset, epoch)) if !log.has_epoch(offset, epoch) => {
                     *from = 0;
-                    *marker = PassedMarker::default();
                     return Err(cache.reject(now, &blocks.part, offset));
                 }
                 Some((timestamp, ..)) if !is_below(timestamp) => return Ok(found),

@@ -271,20 +271,13 @@ fn a_marker_can_have_the_greatest_timestamp() {
 }
 
 #[test]
-fn a_search_by_time_ends_with_a_marker_unless_a_record_matches_soon() {
-    let search = |older_batches| {
-        let mut log = open_log(&sim(), LogConfig { segment_bytes: 1 << 30, ..config() });
-        verified(&mut log, (7, 0));
-        log.append_marker(marker((7, 0), Commit, 1), 1, now(5)).expect("appends");
-        for timestamp in std::iter::repeat_n(WALL, older_batches).chain([now(5).wall]) {
-            log.append(valid(300_000, timestamp), 1, now(5)).expect("appends");
-        }
-        match log.view().offset_for_timestamp(WALL + 1, Offset::MAX) {
-            Ok(crate::view::ByTime::Found(Some((_, offset, _)))) => offset,
-            other => panic!("{other:?}"),
-        }
-    };
-    assert_eq!([0, 3, 4].map(search), [2, 5, 1]);
+fn a_search_by_time_finds_a_marker() {
+    let mut log = open_log(&sim(), config());
+    verified(&mut log, (7, 0));
+    log.append_marker(marker((7, 0), Commit, 1), 1, now(5)).expect("appends");
+    log.append(valid(100, now(5).wall), 1, now(5)).expect("appends");
+    let found = log.view().offset_for_timestamp(WALL + 1, Offset::MAX).expect("searches");
+    assert!(matches!(found, crate::view::ByTime::Found(Some((_, 1, _)))), "{found:?}");
 }
 
 #[test]
