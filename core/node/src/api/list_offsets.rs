@@ -188,9 +188,8 @@ impl PendingListOffsets {
         image: &Image,
         response_index: ResponseIndex,
     ) -> Option<Result<Lookup, ErrorCode>> {
-        let committed_only = self.request.isolation_level == READ_COMMITTED;
         let topic = self.request.topics.get(response_index.0)?;
-        Some(find(cx, image, &topic.name, topic.partitions.get(response_index.1)?, committed_only))
+        Some(find(cx, image, &topic.name, topic.partitions.get(response_index.1)?, &self.request))
     }
 
     /// Looks up the offset of one partition. `rounds` counts the page-cache reads already done for it.
@@ -324,14 +323,20 @@ fn find(
     image: &Image,
     topic: &str,
     wanted: &ListOffsetsPartition,
-    committed_only: bool,
+    request: &ListOffsetsRequest,
 ) -> Result<Lookup, ErrorCode> {
     let topic = lookup::topic_by_name(image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
-    let epoch = lookup::led(&view, wanted.current_leader_epoch)?;
+    let asks_follower = request.replica_id.0 == lookup::DEBUGGING_REPLICA && view.leader_epoch().is_none();
+    let epoch = if asks_follower {
+        lookup::known(&view, wanted.current_leader_epoch).map(|()| view.epoch())?
+    } else {
+        lookup::led(&view, wanted.current_leader_epoch)?
+    };
+    let committed_only = request.isolation_level == READ_COMMITTED;
     let log = &view.log;
     // The replica sets this flag after it has moved the offsets, so it is read before them.
-    let reports_latest = view.reports_latest();
+    let reports_latest = asks_follower || view.reports_latest();
     let latest = if committed_only { log.known_last_stable_offset() } else { Some(log.high_watermark()) };
     let end = latest.unwrap_or_else(|| log.log_start());
     let hidden = view.hides(end);

@@ -12,6 +12,9 @@ use uuid::Uuid;
 /// Kafka's first leader epoch, which is also the zero value of Go's clients. Raft's first term is 1.
 const EPOCH_ZERO: LeaderEpoch = 0;
 
+/// The replica id by which a tool asks a follower for its own offsets and records.
+pub(super) const DEBUGGING_REPLICA: i32 = -2;
+
 /// Returns the topic with this name.
 pub(super) fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ErrorCode> {
     image.topic(name).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicOrPartition)

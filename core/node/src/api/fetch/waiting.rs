@@ -30,7 +30,7 @@ use super::reading::{PartitionRead, Reading};
 use super::{FOLLOWERS_FROM, READ_COMMITTED, respond};
 use crate::api::elections::ElectionWait;
 use crate::api::step::STEP_BYTES;
-use crate::api::{Context, Event, Progress, Step, Waiting};
+use crate::api::{Context, Event, Progress, Step, Waiting, lookup};
 use crate::deadline;
 use crate::wire::WireError;
 
@@ -84,7 +84,7 @@ impl PendingFetch {
             opened,
             consumer: Consumer {
                 committed_only: request.isolation_level == READ_COMMITTED,
-                may_use_follower: cx.version >= FOLLOWERS_FROM,
+                may_use_follower: cx.version >= FOLLOWERS_FROM || request.replica_id.0 == lookup::DEBUGGING_REPLICA,
                 copies: request.unknown_tagged_fields.contains_key(&millrace_protocol::CARRY_TAG),
                 rack: request.rack_id.clone(),
             },

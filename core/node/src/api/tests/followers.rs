@@ -101,6 +101,21 @@ fn a_follower_serves_records_below_its_high_watermark() {
 }
 
 #[test]
+fn a_follower_answers_the_debugging_replica() {
+    let (mut world, connection, at) = fixture(false);
+    world.follow(at, 3, Some(2));
+    world.view(at).set_reports_latest(false);
+    for (replica, error, latest) in [(-1, ErrorCode::NotLeaderOrFollower, -1), (-2, ErrorCode::None, 10)] {
+        let request = super::list_offsets::request(&[(0, -1, 3)]).with_replica_id(replica.into());
+        let response = world.request(connection, 8, &request);
+        let listed = &response.topics[0].partitions[0];
+        assert_eq!((listed.error_code, listed.offset), (error.code(), latest));
+        let request = fetch("t", &[(0, 5)]).with_replica_id(replica.into());
+        assert_eq!(read(&mut world, connection, 10, &request).error_code, error.code());
+    }
+}
+
+#[test]
 fn a_follower_without_a_reachable_leader_does_not_serve() {
     let (mut world, connection, at) = fixture(false);
     let not_here = ErrorCode::NotLeaderOrFollower.code();
