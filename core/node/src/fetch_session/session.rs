@@ -55,8 +55,8 @@ struct Slot {
     key: PartitionKey,
     wanted: FetchPosition,
     sent: Option<SentOffsets>,
-    /// The slot's position in the read order: its key in `FetchSession::pending`. `None` unless the slot is pending.
-    turn: Option<u64>,
+    /// The slot's position in the read order, which it keeps while it is idle.
+    turn: u64,
     /// The topic id and partition that `key` referred to when the slot was last read. `key` itself may hold only a
     /// topic name.
     resolved: Option<TopicPartition>,
@@ -80,8 +80,8 @@ pub(crate) struct FetchSession {
     slots: BTreeMap<SlotId, Slot>,
     by_key: HashMap<PartitionKey, SlotId>,
     by_partition: HashMap<TopicPartition, SlotId>,
-    /// The slots that the next fetch must read, in the order to read them. Invariant: `pending[t] == s` exactly when
-    /// `slots[s].turn == Some(t)`.
+    /// The slots that the next fetch must read, in the order to read them. Invariant: `pending[t] == s` implies
+    /// `slots[s].turn == t`.
     pending: BTreeMap<u64, SlotId>,
     next_slot: SlotId,
     next_turn: u64,
@@ -173,7 +173,8 @@ impl FetchSession {
         let slot = self.next_slot;
         self.next_slot += 1;
         self.by_key.insert(key.clone(), slot);
-        self.slots.insert(slot, Slot { key, wanted, sent: None, turn: None, resolved: None });
+        self.slots.insert(slot, Slot { key, wanted, sent: None, turn: self.next_turn, resolved: None });
+        self.next_turn += 1;
         self.set_pending(slot);
     }
 
@@ -182,7 +183,7 @@ impl FetchSession {
     pub(crate) fn forget(&mut self, key: &PartitionKey) -> Option<TopicPartition> {
         let slot = self.by_key.remove(key)?;
         let removed = self.slots.remove(&slot)?;
-        removed.turn.map(|turn| self.pending.remove(&turn));
+        self.pending.remove(&removed.turn);
         let partition = removed.resolved?;
         self.by_partition.remove(&partition);
         Some(partition)
@@ -226,25 +227,25 @@ impl FetchSession {
     /// Takes a slot out of the pending queue, so that fetches skip it. Used for a partition that is fully read and
     /// watched; the slot becomes pending again when the watch fires.
     pub(crate) fn set_idle(&mut self, slot: SlotId) {
-        if let Some(turn) = self.slots.get_mut(&slot).and_then(|known| known.turn.take()) {
-            self.pending.remove(&turn);
+        if let Some(known) = self.slots.get(&slot) {
+            self.pending.remove(&known.turn);
         }
     }
 
     /// Moves a slot whose partition just returned records to the back of the pending queue, so that the next fetch
     /// reads the other partitions first.
     pub(crate) fn rotate(&mut self, slot: SlotId) {
-        self.set_idle(slot);
-        self.set_pending(slot);
+        if let Some(known) = self.slots.get_mut(&slot) {
+            self.pending.remove(&known.turn);
+            known.turn = self.next_turn;
+            self.pending.insert(known.turn, slot);
+            self.next_turn += 1;
+        }
     }
 
     fn set_pending(&mut self, slot: SlotId) {
-        if let Some(known) = self.slots.get_mut(&slot)
-            && known.turn.is_none()
-        {
-            known.turn = Some(self.next_turn);
-            self.pending.insert(self.next_turn, slot);
-            self.next_turn += 1;
+        if let Some(known) = self.slots.get(&slot) {
+            self.pending.insert(known.turn, slot);
         }
     }
 }
@@ -287,7 +288,7 @@ mod tests {
         assert!(pending(&session).is_empty());
         assert_eq!(session.fired(&tp(2)), Some(2));
         session.want(key(0), FetchPosition { offset: 5, ..WANTED });
-        assert_eq!(pending(&session), [2, 0]);
+        assert_eq!(pending(&session), [0, 2], "an idle partition keeps its turn");
         assert_eq!(session.fired(&tp(7)), None);
     }
 
