@@ -208,6 +208,11 @@ impl FetchSession {
         }
     }
 
+    /// Whether a read of this session has found the slot's topic.
+    pub(crate) fn is_resolved(&self, slot: SlotId) -> bool {
+        self.slots.get(&slot).is_some_and(|known| known.resolved.is_some())
+    }
+
     /// Returns the partitions that the next fetch must read, in the order to read them.
     pub(crate) fn pending(&self) -> Vec<(SlotId, PartitionKey, FetchPosition)> {
         self.pending.values().filter_map(|slot| self.get(*slot)).collect()

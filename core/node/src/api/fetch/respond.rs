@@ -42,6 +42,8 @@ pub(super) fn with_readings(
         return refusal(cx, ErrorCode::InvalidFetchSessionEpoch);
     }
     let has_watches = session.owner() == cx.connection.id;
+    // Kafka's sessions remember the names of their topics, and so report a deleted one as for a fetch by name.
+    let deleted = Reading::refused(None, ErrorCode::UnknownTopicOrPartition);
     let mut changed = Vec::with_capacity(readings.len());
     for (target, reading) in partitions {
         let Some(slot) = target.slot else { unreachable!("the targets of a session are its slots") };
@@ -60,7 +62,8 @@ pub(super) fn with_readings(
         let sent = SentOffsets { high_watermark: bounds.high_watermark, log_start: bounds.log_start };
         let has_new_offsets = session.note_sent(slot, sent);
         if fetch.is_full || has_new_offsets || found.has_news() {
-            changed.push((target, reading));
+            let is_deleted = found.error() == ErrorCode::UnknownTopicId && session.is_resolved(slot);
+            changed.push((target, if is_deleted { &deleted } else { reading }));
         }
     }
     let session_id = session.id();

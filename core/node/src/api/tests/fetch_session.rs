@@ -4,6 +4,7 @@ use std::path::Path;
 
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use millrace_metadata::{Command, DeleteTopics, TopicRef};
 use millrace_replica::ConnectionId;
 use millrace_storage::{CrashKind, partition_dir};
 use millrace_types::{ErrorCode, Offset, TopicPartition};
@@ -146,6 +147,19 @@ fn a_session_without_partitions_ends() {
     let response = world.request(connection, VERSION, &request);
     assert_eq!((code(&response), response.session_id), (ErrorCode::None, 0));
     assert!(world.shared.fetch_sessions.is_empty());
+}
+
+#[test]
+fn only_a_session_that_has_read_a_topic_reports_it_as_deleted() {
+    let (mut world, connection) = fixture(1);
+    let mut request = incremental(0, 0, &all(1)).with_max_wait_ms(0);
+    request.topics[0].topic_id = world.shared.directory.image().topic("t").expect("the topic").id.0;
+    let session = world.request(connection, 13, &request).session_id;
+    world.change(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("t".to_owned())] }));
+    for (id, epoch, error) in [(session, 1, ErrorCode::UnknownTopicOrPartition), (0, 0, ErrorCode::UnknownTopicId)] {
+        let response = world.request(connection, 13, &request.clone().with_session_id(id).with_session_epoch(epoch));
+        assert_eq!(response.responses[0].partitions[0].error_code, error.code());
+    }
 }
 
 #[test]
