@@ -23,6 +23,8 @@ use crate::event::ReplicaEffect;
 
 /// The shortest time between two checks for old files and idle producers.
 const MIN_CHECK: Duration = Duration::from_millis(100);
+/// The shortest delay of a check for idle producers. An open transaction keeps its producer through many checks.
+const MIN_EXPIRY_CHECK: Duration = Duration::from_secs(1);
 /// The longest time between two checks of retention and compaction on a full disk.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(1);
 /// Kafka's delay before its first check of retention (`log.initial.task.delay.ms`).
@@ -133,6 +135,11 @@ impl LogWriter {
     ) -> Option<Offset> {
         let retention = &mut self.retention;
         let sealed_end = self.log.sealed_end();
+        // The last check has planned only for the producers and the expiration of its time.
+        if self.log.producer_count() > 0 {
+            let expiration = Duration::from_millis(self.log.config().producer_expiration_ms.unsigned_abs());
+            retention.next_check = retention.next_check.min(now.instant.after(expiration.max(MIN_EXPIRY_CHECK)));
+        }
         if retention.next_check > now.instant {
             return None;
         }

@@ -90,6 +90,18 @@ fn idle_producers_make_room_and_a_restart_does_not_load_them() {
 }
 
 #[test]
+fn a_producer_expires_on_time_between_two_checks_of_retention() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.partition =
+        fixture.world.partition_with(LogConfig { producer_expiration_ms: 5_000, ..LogConfig::default() });
+    assert_eq!(send(&mut fixture, 7, 0), Ok(0));
+    fixture.world.advance(4_000);
+    assert_eq!(send(&mut fixture, 7, 0), Ok(0), "a duplicate");
+    fixture.world.advance(2_000);
+    assert_eq!(send(&mut fixture, 7, 0), Ok(1), "the producer is forgotten");
+}
+
+#[test]
 fn a_producer_that_repeats_its_batch_stays() {
     let (mut fixture, end) = filled();
     for _ in 0..8 {
