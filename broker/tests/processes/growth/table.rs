@@ -155,7 +155,7 @@ pub(super) const OF_LOGS: &[Row] = &[
         operation: "a search by time",
         size: (160, "transactions with markers that are newer than their records"),
         each: NONE,
-        reason: "A search ends 1 MiB behind the first marker that matches.",
+        reason: "A search ends at the first marker that matches.",
         run: |count| logs::search_among_markers(aborted(count, SEGMENT)),
     },
     Row {
