@@ -153,6 +153,7 @@ fn a_session_without_partitions_ends() {
 fn only_a_session_that_has_read_a_topic_reports_it_as_deleted() {
     let (mut world, connection) = fixture(1);
     let mut request = incremental(0, 0, &all(1)).with_max_wait_ms(0);
+    request.topics[0].topic = Default::default();
     request.topics[0].topic_id = world.shared.directory.image().topic("t").expect("the topic").id.0;
     let session = world.request(connection, 13, &request).session_id;
     world.change(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("t".to_owned())] }));
