@@ -37,6 +37,15 @@ pub(super) struct FetchLimit {
     pub(super) wait_exponent: u8,
 }
 
+/// Suspects that have failed together. Their portions are fractions of their first number, as in Kafka. Halving what is
+/// left each time would cost a round trip for each bit of that number, although no portion fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Suspects {
+    last: Offset,
+    /// The size of a portion before the first halving.
+    size: i64,
+}
+
 /// The number of failed deliveries from which a record is suspect.
 fn suspect_from(limit: i16) -> i16 {
     (limit - limit / 2).max(2).min(limit - 1).max(1)
@@ -73,29 +82,6 @@ impl FetchLimit {
     /// How many of `size` consecutive records of one batch the member takes.
     fn of_batch(&self, size: i64) -> i64 {
         if self.is_exact { size.min(self.wanted).max(0) } else { size }
-    }
-
-    /// Takes half of the free records of `runs` that are as suspect as the `first` free run and follow it, as far as
-    /// they lie below `end`. The call then acquires nothing else.
-    fn take_suspects(&mut self, first: &RecordRun, runs: &[RecordRun], end: Offset) -> Vec<RecordRun> {
-        let is_last = is_last(first, self.delivery_limit);
-        if self.has_records || self.wanted <= 0 || end <= first.first || (is_last && self.holds_suspects) {
-            return Vec::new();
-        }
-        let alike = runs.iter().filter(|run| run.is_free()).take_while(|run| run.count == first.count);
-        let half = alike.clone().map(RecordRun::len).sum::<i64>() / 2;
-        let mut rest = if is_last { 1 } else { half.clamp(1, self.wanted) };
-        self.wanted = 0;
-        let mut taken = Vec::new();
-        for run in alike {
-            if rest == 0 || run.first >= end {
-                break;
-            }
-            let part = run.part(run.first, (run.first + rest).min(end) - 1);
-            rest -= part.len();
-            taken.push(part);
-        }
-        taken
     }
 }
 
@@ -147,7 +133,7 @@ impl Delivery {
         let taken = match suspect.cloned() {
             _ if is_queue => self.take_jobs(offer, demand),
             Some(run) if Some(run.first) == self.first_available() => {
-                demand.take_suspects(&run, &self.runs, offer.read_end(run.first))
+                self.take_suspects(&run, offer.read_end(run.first), demand)
             }
             other => {
                 let room = planned.is_none().then(|| self.room(rules));
@@ -164,6 +150,34 @@ impl Delivery {
             |run: RecordRun| RecordRun { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };
         self.edit(&spans, |run, _| Some(locked(run)));
         taken.into_iter().map(|run| (run.first..=run.last, run.count.saturating_add(1))).collect()
+    }
+
+    /// Selects a portion of the free records that are as suspect as the `first` free run and follow it, as far as they
+    /// lie below `end`. The call then acquires nothing else.
+    fn take_suspects(&mut self, first: &RecordRun, end: Offset, demand: &mut FetchLimit) -> Vec<RecordRun> {
+        let is_last = is_last(first, demand.delivery_limit);
+        if demand.has_records || demand.wanted <= 0 || end <= first.first || (is_last && demand.holds_suspects) {
+            return Vec::new();
+        }
+        let alike = self.runs.iter().filter(|run| run.is_free()).take_while(|run| run.count == first.count);
+        let halvings = (first.count - suspect_from(demand.delivery_limit)).min(30);
+        let suspects = self.suspects.filter(|known| first.first <= known.last).unwrap_or_else(|| Suspects {
+            last: alike.clone().map(|run| run.last).fold(first.last, Offset::max),
+            size: alike.clone().map(RecordRun::len).sum::<i64>() << halvings,
+        });
+        self.suspects = Some(suspects);
+        let mut rest = if is_last { 1 } else { (suspects.size >> (halvings + 1)).clamp(1, demand.wanted) };
+        demand.wanted = 0;
+        let mut taken = Vec::new();
+        for run in alike {
+            if rest == 0 || run.first >= end {
+                break;
+            }
+            let part = run.part(run.first, (run.first + rest).min(end) - 1);
+            rest -= part.len();
+            taken.push(part);
+        }
+        taken
     }
 
     /// Selects free jobs of a queue. Suspects come only with other suspects, but hold up no job behind them.

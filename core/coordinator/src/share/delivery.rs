@@ -29,6 +29,7 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Instant, Offset, Timestamp};
 
+use super::acquire::Suspects;
 use super::keys::Keys;
 use super::leader::Leader;
 use super::locks::Custody;
@@ -55,6 +56,8 @@ pub(super) struct Delivery {
     pub(super) stored_bytes: usize,
     /// Whether the state differs from its latest record.
     pub(super) has_changed: bool,
+    /// The suspects of the latest portion. They are not stored, so a new coordinator counts those that are left.
+    pub(super) suspects: Option<Suspects>,
     pub(super) queue: Queue,
 }
 
@@ -195,6 +198,7 @@ impl Delivery {
         self.queue.parked.remove_surplus(&(end..=Offset::MAX));
         self.queue.ended.truncate(end);
         self.queue.promised.0 = 0;
+        self.suspects = None;
         self.queue.truncated_to = Some(end);
         self.has_changed = true;
         self.next = self.next.min(end);

@@ -67,6 +67,23 @@ fn each_further_failure_halves_the_portion() {
 }
 
 #[test]
+fn the_portions_of_suspects_that_have_failed_together_keep_their_size() {
+    let mut stage = Stage::new(|_| {});
+    for (first, size) in [(0, 100), (100, 10)] {
+        let last = first + size - 1;
+        let batch = || offer(first, last + 1, &[first..=last]);
+        for count in 1..=3 {
+            assert_eq!(stage.fetch("a", 500, batch()), [(first, last, count)]);
+            stage.acknowledge("a", &[(first, last, RELEASE)]);
+        }
+        for half in [first, first + size / 2] {
+            assert_eq!(stage.fetch("a", 500, batch()), [(half, half + size / 2 - 1, 4)]);
+            stage.acknowledge("a", &[(half, half + size / 2 - 1, ACCEPT)]);
+        }
+    }
+}
+
+#[test]
 fn scattered_suspects_share_a_response_as_far_as_they_are_offered() {
     let scattered = || offer(0, 30, &[0..=1, 5..=6, 10..=11, 15..=16, 20..=21]);
     for (last_offer, portion) in [
