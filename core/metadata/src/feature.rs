@@ -137,7 +137,8 @@ features! {
     /// Another broker takes over the work of an executor whose clock is wrong.
     ClockVerdicts = 4,
 
-    /// The keys of topics and groups that Kafka 4.4 has, and earlier releases refuse.
+    /// The keys of topics and groups that Kafka 4.4 has, and earlier releases refuse. Also changes at run time of
+    /// the broker keys that earlier releases read only at their start.
     Kafka44Keys = 5,
 
     /// Streams groups (KIP-1071).

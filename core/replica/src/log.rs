@@ -110,6 +110,12 @@ impl LogWriter {
     }
 
     pub(crate) fn configure(&mut self, config: LogConfig) {
+        // The next check of compaction was scheduled by the previous interval, which may be very long.
+        if let (Some(old), Some(new)) = (self.log.config().compaction, config.compaction)
+            && new.backoff < old.backoff
+        {
+            self.check_compaction_by(Instant::default());
+        }
         self.log.set_config(config);
     }
 

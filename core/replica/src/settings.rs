@@ -92,7 +92,7 @@ fn queues(topic: &TopicSettings) -> Option<Arc<QueueConfig>> {
 /// because the previous release can neither open nor copy a compacted log.
 fn compaction(topic: &TopicSettings, image: &Image) -> Option<CompactionConfig> {
     let config = &image.local().config;
-    let number = |key: BrokerKey<i64>| u64::try_from(config.get(key)).unwrap_or(0);
+    let number = |key: BrokerKey<i64>| u64::try_from(image.layers().get(key)).unwrap_or(0);
     let is_on = topic.compact && image.membership().supports(Feature::Compaction) && config.get(LOG_CLEANER_ENABLE);
     is_on.then(|| CompactionConfig {
         delete_retention_ms: topic.delete_retention_ms,

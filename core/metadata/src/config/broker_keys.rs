@@ -88,7 +88,7 @@ keys! {
     FETCH_MAX_BYTES: i64 = key("fetch.max.bytes", int(1024, 57_671_680),
         "The most bytes of records in the answer to one Fetch request. A single larger batch is still sent.")
         .unit(Unit::Bytes);
-    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = key("group.consumer.assignment.interval.ms", int(0, 1_000),
+    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = dynamic("group.consumer.assignment.interval.ms", int(0, 1_000),
         "The shortest time between two assignments of a group with the consumer protocol.").unit(Unit::Millis);
     GROUP_CONSUMER_ASSIGNORS: Vec<String> = key("group.consumer.assignors",
         Kind::List("uniform,range", Valid::OneOf(&["uniform", "range"])),
@@ -165,7 +165,7 @@ keys! {
     GROUP_STATE_TOTAL_BYTES: Option<i64> = key("group.state.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
         "Memory for the groups that the broker coordinates: up to an eighth for configurations, and the rest in halves \
          for offsets and for members. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
-    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.assignment.interval.ms", int(0, 1_000),
+    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = dynamic("group.streams.assignment.interval.ms", int(0, 1_000),
         "The shortest time between two assignments of a streams group.").unit(Unit::Millis);
     GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.heartbeat.interval.ms", int(1, 5_000),
         "The time between heartbeats in a streams group. It is shorter during a rebalance.").unit(Unit::Millis);
@@ -204,7 +204,7 @@ keys! {
     LISTENERS: Vec<String> = key("listeners", Kind::List("PLAINTEXT://127.0.0.1:9092", Valid::Any),
         "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since it has no authentication.")
         .decided_at_start();
-    LOG_CLEANER_BACKOFF_MS: i64 = key("log.cleaner.backoff.ms", long(0, 15_000),
+    LOG_CLEANER_BACKOFF_MS: i64 = dynamic("log.cleaner.backoff.ms", long(0, 15_000),
         "Interval at which each compacted log checks whether a pass is due.").unit(Unit::Millis);
     LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64 = key("log.cleaner.dedupe.buffer.size", long(1024, 134_217_728),
         "Maximum memory for the keys of compaction, for all logs together. A key takes 30 bytes. A log with more new keys is compacted in several passes. A small memory.budget.bytes lowers the default.")

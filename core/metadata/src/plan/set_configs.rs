@@ -7,7 +7,10 @@ use super::{CommandPlan, apps, client_metrics, duplicates, group_config, kinds, 
 use crate::broker::Broker;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
-    LEADER_PREFERRED_RACKS, LOG_CLEANUP_POLICY, LOG_RETENTION_BYTES, Layers, POLICY_KEYS, REPLICA_ALTER_LOG_DIRS_RATE,
+    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS, GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+    GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS, GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
+    GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS, GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS, LEADER_PREFERRED_RACKS,
+    LOG_CLEANER_BACKOFF_MS, LOG_CLEANUP_POLICY, LOG_RETENTION_BYTES, Layers, POLICY_KEYS, REPLICA_ALTER_LOG_DIRS_RATE,
     TOPIC_RULES, broker_key, startup_key, why_no_effect,
 };
 use crate::entry::Change;
@@ -19,6 +22,13 @@ use crate::topic::Topic;
 /// The maximum length in bytes of the error message that explains unsupported keys. It must stay below 32 KiB, the
 /// limit for strings in older response versions.
 const REASONS_MAX: usize = 8 << 10;
+
+/// The broker keys that releases below feature level 5 read only at their start.
+const NEWLY_DYNAMIC: [&str; 3] = [
+    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS.name,
+    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS.name,
+    LOG_CLEANER_BACKOFF_MS.name,
+];
 
 pub(super) fn plan(image: &Image, request: SetConfigs) -> CommandPlan {
     let twice = duplicates(request.resources.iter().map(|change| &change.resource));
@@ -111,6 +121,7 @@ pub(super) fn broker(
             check_known_to_all(image, &key)?;
         }
     }
+    check_assignment_intervals(image, current, &overrides)?;
     check_inherited_policy(image, id, current, &overrides)?;
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
@@ -126,6 +137,32 @@ fn check_known_to_all(image: &Image, key: &str) -> Result<(), ItemError> {
          first."
     );
     Err(ItemError::new(ErrorCode::InvalidRequest, text))
+}
+
+/// Refuses a `new` default interval of assignments outside the bounds for groups. An `old` one may stay there, since
+/// the bounds can change at a restart.
+fn check_assignment_intervals(image: &Image, old: &Configs, new: &Configs) -> Result<(), ItemError> {
+    for [key, lowest, highest] in [
+        [
+            GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+            GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+            GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+        [
+            GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
+            GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
+            GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+    ] {
+        let min = image.layers().get(lowest);
+        let max = image.layers().get(highest);
+        let value = key.set_in(new);
+        if value != key.set_in(old) && value.is_some_and(|value| !(min..=max).contains(&value)) {
+            let text = format!("{key} must be between {min} ({lowest}) and {max} ({highest})");
+            return Err(ItemError::new(ErrorCode::InvalidRequest, text));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses the `new` settings of a broker, or of all, if their cleanup policy does not suit a topic that inherits it.
@@ -191,6 +228,7 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         || (key.starts_with("broker.lost.timeout") && !image.membership().supports(Feature::LostBrokers))
         || (is_new && !image.membership().supports(Feature::DerivedSettings))
         || (key == TOPIC_RULES.name && !image.membership().supports(Feature::TopicRules))
+        || (NEWLY_DYNAMIC.contains(&key) && !image.membership().supports(Feature::Kafka44Keys))
     {
         let text = format!(
             "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."

@@ -6,12 +6,13 @@ use std::time::Duration;
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings, StreamsSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{
-    CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
-    GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
-    SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
-    SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS, SHARE_WORKER_CONCURRENCY,
-    SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS, STREAMS_ASSIGNMENT_INTERVAL_MS, STREAMS_HEARTBEAT_INTERVAL_MS,
-    STREAMS_INITIAL_REBALANCE_DELAY_MS, STREAMS_NUM_STANDBY_REPLICAS, STREAMS_SESSION_TIMEOUT_MS,
+    BrokerKey, CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS,
+    DEAD_LETTER_TOPIC, GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS, GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS, GroupKey,
+    SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING, SHARE_PARTITION_MAX_RECORD_LOCKS,
+    SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE, SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS,
+    SHARE_SESSION_TIMEOUT_MS, SHARE_WORKER_CONCURRENCY, SHARE_WORKER_MAX_JOBS, SHARE_WORKER_MAX_LOCK_MS,
+    STREAMS_ASSIGNMENT_INTERVAL_MS, STREAMS_HEARTBEAT_INTERVAL_MS, STREAMS_INITIAL_REBALANCE_DELAY_MS,
+    STREAMS_NUM_STANDBY_REPLICAS, STREAMS_SESSION_TIMEOUT_MS,
 };
 use millrace_metadata::membership::Feature;
 use millrace_pools::Owner;
@@ -31,6 +32,14 @@ pub(crate) struct ImageCatalog {
 impl ImageCatalog {
     pub(crate) const fn new(image: Arc<Image>) -> Self {
         Self { image, names: OnceLock::new(), replaced: OnceLock::new() }
+    }
+
+    /// Gives `timing` the interval of assignments that `key` has got since the broker's start, if any.
+    fn current(&self, timing: ConsumerTiming, key: BrokerKey<i64>) -> ConsumerTiming {
+        let layers = self.image.layers();
+        let set = layers.broker.and_then(|own| key.set_in(own)).or_else(|| key.set_in(layers.default));
+        let interval = set.map(|millis| Duration::from_millis(millis.unsigned_abs()));
+        ConsumerTiming { assignment_interval: interval.unwrap_or(timing.assignment_interval), ..timing }
     }
 }
 
@@ -105,6 +114,7 @@ impl Catalog for ImageCatalog {
     }
 
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
+        let defaults = self.current(defaults, GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS);
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
         let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
         ConsumerTiming {
@@ -115,10 +125,11 @@ impl Catalog for ImageCatalog {
     }
 
     fn streams_settings(&self, group: &str, defaults: StreamsSettings) -> StreamsSettings {
+        let timing = self.current(defaults.timing, GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS);
+        let defaults = StreamsSettings { timing, ..defaults };
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
         let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
         let standbys = STREAMS_NUM_STANDBY_REPLICAS.set_in(overrides).and_then(|count| usize::try_from(count).ok());
-        let timing = defaults.timing;
         StreamsSettings {
             timing: ConsumerTiming {
                 session_timeout: millis(STREAMS_SESSION_TIMEOUT_MS).unwrap_or(timing.session_timeout),

@@ -60,6 +60,20 @@ fn an_idle_log_is_compacted_and_loses_its_tombstones_even_across_a_restart() {
 }
 
 #[test]
+fn a_shorter_backoff_applies_at_once() {
+    let mut fixture = Fixture::new(&[]);
+    let quick = config(&Scrubber::default(), u64::MAX);
+    let compaction = quick.compaction.map(|usual| CompactionConfig { backoff: usual.backoff * 1000, ..usual });
+    let partition = add_partition(&mut fixture, LogConfig { compaction, ..quick.clone() });
+    fixture.world.advance(4000);
+    assert_eq!(offsets(&fixture.world, partition).len(), 4);
+    let replication = crate::Replication::default();
+    fixture.world.event(partition, ReplicaEvent::Configure { log: Box::new(quick), replication });
+    fixture.world.advance(4000);
+    assert_eq!(offsets(&fixture.world, partition), [2, 3]);
+}
+
+#[test]
 fn logs_take_turns_at_the_byte_rate_and_a_stopped_replica_gives_its_turn_up() {
     let mut fixture = Fixture::new(&[]);
     let integrity = Scrubber::default();

@@ -349,3 +349,19 @@ fn the_keys_of_placement_wait_for_the_last_broker_of_an_earlier_release() {
         assert_eq!(step(&mut cluster, ConfigResource::Broker(None), &[(key, Delete, None)]), Ok(()));
     }
 }
+
+#[test]
+fn the_intervals_of_assignments_and_compaction_change_after_the_finalization() {
+    let set = |level, key, value| {
+        step(&mut super::tiering::at_level(level, &[]), ConfigResource::Broker(None), &[(key, Set, Some(value))])
+    };
+    for (key, is_bounded) in [
+        ("group.consumer.assignment.interval.ms", true),
+        ("group.streams.assignment.interval.ms", true),
+        ("log.cleaner.backoff.ms", false),
+    ] {
+        assert!(set(4, key, "15000").unwrap_err().1.contains("millrace cluster finalize"), "{key}");
+        assert_eq!(set(5, key, "15000"), Ok(()), "{key}");
+        assert_eq!(set(5, key, "15001").is_err(), is_bounded, "{key}");
+    }
+}

@@ -124,6 +124,24 @@ fn a_group_has_its_own_settings() {
 }
 
 #[test]
+fn the_default_intervals_of_assignments_change_while_the_broker_runs() {
+    let mut apis = finalized(&[]);
+    let defaults = GroupConfig::default();
+    for (broker, key, value, expected) in [
+        (None, "group.consumer.assignment.interval.ms", "7", [7, 1_000]),
+        (Some(millrace_types::BrokerId(1)), "group.streams.assignment.interval.ms", "9", [7, 9]),
+    ] {
+        let operation = ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
+        let resources = vec![ResourceChange { resource: ConfigResource::Broker(broker), operation }];
+        apis.world.change(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+        let catalog = ImageCatalog::new(apis.world.shared.directory.image());
+        let timings =
+            [catalog.timing("g", defaults.consumer.timing), catalog.streams_settings("g", defaults.streams).timing];
+        assert_eq!(timings.map(|timing| timing.assignment_interval), expected.map(Duration::from_millis));
+    }
+}
+
+#[test]
 fn a_creation_without_permission_is_noticed() {
     assert_noticed(
         "a_creation_without_permission_is_noticed",
