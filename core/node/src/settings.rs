@@ -209,6 +209,11 @@ impl Settings {
         self.budget.get(ADVERTISED_LOCALHOST)
     }
 
+    /// Whether members may use the group protocol `name` (`group.coordinator.rebalance.protocols`).
+    pub(crate) fn serves_group_protocol(&self, name: &str) -> bool {
+        self.budget.get(GROUP_COORDINATOR_REBALANCE_PROTOCOLS).iter().any(|one| one.eq_ignore_ascii_case(name))
+    }
+
     /// The settings of a broker whose process started with `config`.
     #[must_use]
     pub fn new(config: &BrokerConfig, incarnation: Incarnation, log_dir: String) -> Self {

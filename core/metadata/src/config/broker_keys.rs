@@ -114,6 +114,9 @@ keys! {
         "The lowest consumer.session.timeout.ms that a group may be given.").unit(Unit::Millis);
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: i64 = key("group.consumer.session.timeout.ms", int(1, 45_000),
         "The time without a heartbeat after which a member with the consumer protocol is removed.").unit(Unit::Millis);
+    GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String> = key("group.coordinator.rebalance.protocols",
+        Kind::List("classic,consumer,streams", Valid::Any),
+        "The group protocols that members may use on this broker. Without 'consumer' or 'streams', their heartbeats get UNSUPPORTED_VERSION. Classic and share groups are always served.");
     GROUP_INITIAL_REBALANCE_DELAY_MS: i64 = key("group.initial.rebalance.delay.ms", int(0, 3_000),
         "How long the first rebalance of a group waits for more members.").unit(Unit::Millis);
     GROUP_MAX_SESSION_TIMEOUT_MS: i64 = key("group.max.session.timeout.ms", int(1, 1_800_000),

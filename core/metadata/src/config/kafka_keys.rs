@@ -9,7 +9,7 @@ const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `pe
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
-const GROUPS: &str = "classic, consumer, share and streams groups are always served";
+const GROUPS: &str = "a group coordinator has fixed threads and buffers, and group.coordinator.rebalance.protocols selects its protocols";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
@@ -52,7 +52,7 @@ const REASONS: &[(&str, &str)] = &[
     ("follower.fetch.last.tiered.offset.enable", "an empty follower of a tiered topic always begins at the tail"),
     ("group.consumer.", GROUPS),
     ("group.coordinator.", GROUPS),
-    ("group.share.enable", GROUPS),
+    ("group.share.enable", "share groups are always served"),
     ("group.share.", "a share group has one assignor, and is assigned as soon as it changes"),
     ("group.streams.topology.description.plugin.class", CLASSES),
     ("group.streams.", "a streams group has one assignor, which ignores client tags and assigns no warm-up tasks"),

@@ -25,6 +25,9 @@ const NOT_FINALIZED: &str = "The consumer protocol needs a finished upgrade of t
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ConsumerGroupHeartbeatRequest = wire::decode(body, cx.version)?;
+    if !cx.settings.serves_group_protocol("consumer") {
+        return cx.reply(&refused(ErrorCode::UnsupportedVersion.into()));
+    }
     if let Err(error) = groups::check_member(cx, &request.group_id, request.subscribed_topic_names.as_deref()) {
         return cx.reply(&refused(error.into()));
     }

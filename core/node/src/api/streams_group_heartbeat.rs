@@ -72,6 +72,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Checks the client's permissions, and returns the call to the coordinator.
 fn prepare(cx: &mut Context<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<Call, Refusal> {
+    if !cx.settings.serves_group_protocol("streams") {
+        return Err(ErrorCode::UnsupportedVersion.into());
+    }
     cx.require(Operation::Read, Resource::Group(&request.group_id))?;
     // A broker of the previous release would skip the group's records if it became the coordinator.
     if !cx.image().membership().supports(Feature::StreamsGroups) {

@@ -29,6 +29,16 @@ fn the_consumer_protocol_waits_for_the_end_of_an_upgrade() {
 }
 
 #[test]
+fn the_consumer_protocol_can_be_switched_off() {
+    for (protocols, error) in [("classic", ErrorCode::UnsupportedVersion), ("classic,consumer", ErrorCode::None)] {
+        let mut apis = GroupApis::with_config(&[("group.coordinator.rebalance.protocols", protocols)]);
+        apis.create_offsets_topic();
+        apis.world.finalize();
+        assert_eq!(apis.ask(1, &join()).error_code, error.code(), "{protocols}");
+    }
+}
+
+#[test]
 fn a_member_joins_and_is_shown_by_every_api() {
     for version in 0..=1 {
         let (mut apis, topic) = apis();

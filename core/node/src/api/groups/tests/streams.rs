@@ -105,6 +105,12 @@ fn a_refused_creation_is_explained_in_the_status() {
 }
 
 #[test]
+fn streams_groups_can_be_switched_off() {
+    let mut apis = finalized(&[("group.coordinator.rebalance.protocols", "classic,consumer")]);
+    assert_eq!(apis.ask(0, &joining(counting())).error_code, ErrorCode::UnsupportedVersion.code());
+}
+
+#[test]
 fn a_group_has_its_own_settings() {
     let mut apis = finalized(&[]);
     apis.configure_group(&[
