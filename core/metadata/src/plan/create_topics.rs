@@ -86,6 +86,10 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
+        // Kafka checks the size of a request before its names.
+        if topic.assignments.is_empty() {
+            self.check_size(usize::try_from(topic.partitions).unwrap_or(0))?;
+        }
         self.check_name(&topic.name)?;
         let mut overrides = configs(&topic, self.image)?;
         if !self.is_copy {

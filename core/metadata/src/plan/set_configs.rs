@@ -16,6 +16,7 @@ use crate::config::{
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
+use crate::name::check_topic_name;
 use crate::outcome::{CommandResult, ItemError};
 use crate::topic::Topic;
 
@@ -74,6 +75,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         let text = "Default topic resources are not allowed.";
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
+    check_topic_name(name).map_err(|text| ItemError::new(ErrorCode::InvalidTopicException, text))?;
     let Some(topic) = image.topic(name) else {
         let text = format!("The topic '{name}' does not exist.");
         return Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, text));

@@ -21,6 +21,9 @@ use crate::wire::{self, WireError};
 /// The API `AlterReplicaLogDirs`.
 pub(super) const API: Api = Api { key: ApiKey::AlterReplicaLogDirs, min: 1, advertised_min: 1, max: 2, handle };
 
+/// Kafka moves no replica whose name `TOPIC-PARTITION` is longer, since it adds 40 bytes for a temporary directory.
+const MAX_MOVABLE_NAME: usize = 215;
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterReplicaLogDirsRequest = wire::decode(body, cx.version)?;
     let allowed = cx.require(Operation::Alter, Resource::Cluster);
@@ -35,6 +38,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             for partition in topic.partitions {
                 let error = match allowed {
                     Err(error) => error,
+                    Ok(()) if topic.name.len() + 1 + partition.to_string().len() > MAX_MOVABLE_NAME => {
+                        ErrorCode::InvalidTopicException
+                    }
                     Ok(()) if known => placed(cx, &image, &topic.name, partition),
                     Ok(()) => ErrorCode::LogDirNotFound,
                 };
@@ -113,6 +119,15 @@ mod tests {
         let dirs = vec![to("/other", "a", &[0]), to("/data", "a", &[0, 0])];
         assert_eq!(codes(&mut admin, 2, dirs), [("a".to_owned(), 0, 0)], "the last directory counts");
         assert_eq!(codes(&mut admin, 2, Vec::new()), []);
+    }
+
+    #[test]
+    fn a_replica_with_a_very_long_name_cannot_be_moved() {
+        let mut admin = Admin::new(&[]);
+        let name = "x".repeat(213);
+        admin.world.topic(&name, 1, &[]);
+        let expected = [(name.clone(), 0, 0), (name.clone(), 10, ErrorCode::InvalidTopicException.code())];
+        assert_eq!(codes(&mut admin, 2, vec![to("/data", &name, &[0, 10])]), expected);
     }
 
     #[test]

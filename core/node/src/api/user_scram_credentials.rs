@@ -128,12 +128,15 @@ fn read(mechanism: i8, upsertion: Option<&ScramCredentialUpsertion>) -> Outcome<
     let unknown = || ItemError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let mechanism = ScramMechanism::from_code(mechanism).ok_or_else(unknown)?;
     let Some(upsertion) = upsertion else { return Ok((mechanism, None)) };
+    let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
+    let credential = derive_credential(mechanism, &upsertion.salted_password, upsertion.salt.to_vec(), iterations);
     if upsertion.salted_password.len() != mechanism.key_len() {
+        // Kafka does not check the length, so the errors that it has come first.
+        credential.check(mechanism)?;
         let text = format!("The salted password of {mechanism} must have {} bytes", mechanism.key_len());
         return Err(ItemError::new(ErrorCode::UnacceptableCredential, text));
     }
-    let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
-    Ok((mechanism, Some(derive_credential(mechanism, &upsertion.salted_password, upsertion.salt.to_vec(), iterations))))
+    Ok((mechanism, Some(credential)))
 }
 
 /// Describes the changes of a user for the audit log.

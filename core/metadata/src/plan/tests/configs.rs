@@ -105,6 +105,7 @@ fn resources_are_checked() {
     let code =
         |cluster: &mut Cluster, resource| step(cluster, resource, &[("retention.ms", Set, Some("5"))]).unwrap_err().0;
     assert_eq!(code(&mut cluster, on_topic("nope")), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(code(&mut cluster, on_topic("no good")), ErrorCode::InvalidTopicException);
     assert_eq!(code(&mut cluster, on_topic("")), ErrorCode::InvalidRequest);
     assert_eq!(code(&mut cluster, ConfigResource::Broker(Some(BrokerId(9)))), ErrorCode::InvalidRequest);
     let set = [("retention.ms", Set, Some("5"))];

@@ -109,6 +109,7 @@ fn the_limit_of_partitions_applies_to_the_whole_request() {
     );
     assert!(results[2].1.is_ok());
     assert_eq!(cluster.image.epoch(), 2, "one entry for the whole command");
+    assert_eq!(refused(cluster.create_one(topic("a", 10_001, 1))).0, ErrorCode::PolicyViolation, "although it exists");
 }
 
 #[test]

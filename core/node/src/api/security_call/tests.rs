@@ -236,6 +236,13 @@ fn users_are_stored_as_keys_and_described_without_them() {
 }
 
 #[test]
+fn the_iterations_are_checked_before_the_length_of_the_password() {
+    let short = upsertion("a", 1, 1).with_salted_password(vec![9; 3].into());
+    let response = finalized(&[]).request(0, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![short]));
+    assert_eq!(response.results[0].error_message.as_deref(), Some("Too few iterations"));
+}
+
+#[test]
 fn quotas_are_set_and_selected_by_filters() {
     let mut admin = finalized(&[]);
     let entries = vec![
