@@ -340,7 +340,7 @@ const CODES: &[(i16, ErrorCode, &str)] = &[
     (77, ErrorCode::StaleBrokerEpoch, "The broker epoch is stale."),
     (78, ErrorCode::OffsetNotAvailable, "The high watermark has not caught up after an election."),
     (79, ErrorCode::MemberIdRequired, "The member must join again with the member id in the response."),
-    (80, ErrorCode::PreferredLeaderNotAvailable, "The preferred leader is not available."),
+    (80, ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."),
     (81, ErrorCode::GroupMaxSizeReached, "The group has its maximum number of members."),
     (82, ErrorCode::FencedInstanceId, "Another member joined with the same group instance id."),
     (83, ErrorCode::EligibleLeadersNotAvailable, "No eligible leader is available."),

@@ -108,7 +108,7 @@ fn read_filter(components: &[ComponentData]) -> Outcome<[Option<EntityFilter>; 3
     }
     let [user, client_id, ip] = filter.each_ref().map(Option::is_some);
     if ip && (user || client_id) {
-        return Err(invalid("An ip cannot be combined with a user or a client-id in one filter"));
+        return Err(invalid("Invalid entity filter component combination: an ip cannot go with a user or a client-id"));
     }
     Ok(filter)
 }

@@ -121,7 +121,11 @@ fn named(
             (Err(error), _) | (_, Err(error)) => (Election::Preferred, Outcome::Known(error)),
             (Ok(election), Ok(topic)) => (election, elect(cx, topic, &leaders, number, election, electing.deadline)),
         };
-        electing.push(partition(number, kind, outcome), outcome);
+        let mut row = partition(number, kind, outcome);
+        if election.is_ok() && topic.is_err() {
+            row.error_message = Some(StrBytes::from_string(format!("No such topic as {:.249}", name.as_str())));
+        }
+        electing.push(row, outcome);
     }
 }
 

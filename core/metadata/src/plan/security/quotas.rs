@@ -75,7 +75,7 @@ fn check_entity(entity: &QuotaEntity) -> Outcome<()> {
     }
     match (ip, user.is_some() || client_id.is_some()) {
         (None, false) => invalid("Invalid empty client quota entity"),
-        (Some(_), true) => invalid("An ip cannot be combined with a user or a client-id in one quota entity"),
+        (Some(_), true) => invalid("Invalid quota entity combination: an ip cannot go with a user or a client-id"),
         (Some(EntityName::Named(ip)), false) if ip_address(ip).is_none() => {
             invalid("The entity is not a valid IP address; host names are not resolved")
         }

@@ -41,6 +41,8 @@ fn a_healthy_partition_needs_no_election() {
             let expected = [("a", vec![(0, healthy), (1, healthy), (2, unknown)]), ("b", vec![(0, unknown)])];
             assert_eq!((response.error_code, rows(&response)), (0, expected.to_vec()));
             assert!(response.replica_election_results[0].partition_result[0].error_message.is_some());
+            let missing = &response.replica_election_results[1].partition_result[0];
+            assert_eq!(missing.error_message.as_deref(), Some("No such topic as b"));
         }
     }
 }
