@@ -259,7 +259,16 @@ fn partition(
 ) -> MetadataResponsePartition {
     let ids = |brokers: &[millrace_types::BrokerId]| brokers.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
     let leader = cx.directory.leader(&at);
-    let replicas = assignment.present_replicas();
+    let listener = &cx.connection.origin.listener;
+    let is_listed = |id: &millrace_types::BrokerId| {
+        !told.silent.contains(id) && told.image.broker(*id).is_some_and(|broker| broker.endpoint(listener).is_some())
+    };
+    let mut replicas = assignment.present_replicas();
+    // Clients of version 0 expect each replica in the list of brokers.
+    let lacks_replicas = cx.version == 0 && !replicas.iter().all(is_listed);
+    if lacks_replicas {
+        replicas.to_mut().retain(is_listed);
+    }
     let in_sync = lookup::in_sync(cx.directory, &at, leader.as_ref(), &replicas);
     let mut partition = MetadataResponsePartition::default()
         .with_partition_index(at.partition)
@@ -276,11 +285,10 @@ fn partition(
     else {
         return leaderless(ErrorCode::LeaderNotAvailable);
     };
-    let reachable =
-        told.image.broker(leader).is_some_and(|broker| broker.endpoint(&cx.connection.origin.listener).is_some());
-    if !reachable {
+    if !is_listed(&leader) {
         let own = cx.version >= LISTENER_NOT_FOUND;
         return leaderless(if own { ErrorCode::ListenerNotFound } else { ErrorCode::LeaderNotAvailable });
     }
-    partition.with_leader_id(BrokerId(leader.0)).with_leader_epoch(epoch)
+    let error = if lacks_replicas { ErrorCode::ReplicaNotAvailable } else { ErrorCode::None };
+    partition.with_error_code(error.code()).with_leader_id(BrokerId(leader.0)).with_leader_epoch(epoch)
 }

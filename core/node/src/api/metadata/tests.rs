@@ -195,6 +195,22 @@ fn a_listener_the_leader_lacks_is_an_error() {
     assert_eq!(code(6), ErrorCode::ListenerNotFound.code());
 }
 
+#[test]
+fn version_0_omits_a_replica_that_is_down() {
+    let mut world = World::new(1);
+    world.neighbour(2, None);
+    world.neighbour(3, None);
+    let id = world.placed("t", &[&[1, 2, 3]]);
+    world.set_reachable(3, false);
+    let client = world.connect();
+    for (version, error, replicas) in [(0, ErrorCode::ReplicaNotAvailable, 2), (1, ErrorCode::None, 3)] {
+        world.lead(TopicPartition::new(id, 0), 4, &[1, 2]);
+        let response = world.request(client, version, &request(&["t"]));
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.error_code, partition.replica_nodes.len()), (error.code(), replicas));
+    }
+}
+
 /// Creates a topic with `LARGE_RESPONSE_ITEMS` partitions, so that a worker thread builds its Metadata response. No
 /// replicas are started for it.
 fn large_topic(world: &mut World, name: &str) -> TopicId {
