@@ -86,6 +86,11 @@ impl PendingCreation {
             ErrorCode::TopicAlreadyExists => return,
             // These errors are temporary, so let the client try again.
             ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut => ErrorCode::LeaderNotAvailable,
+            // Further brokers may be about to register, and clients give up after INVALID_REPLICATION_FACTOR.
+            ErrorCode::InvalidReplicationFactor => {
+                tracing::info!(topic = %name, "too few brokers are registered to create a topic automatically");
+                ErrorCode::UnknownTopicOrPartition
+            }
             other => other,
         };
         self.refused.entry(name).or_insert(shown);

@@ -155,7 +155,7 @@ fn an_initial_topic_is_created_as_it_is_declared() {
 #[test]
 fn creation_that_fails_says_so() {
     let mut admin = Admin::new(&[("default.replication.factor", "3")]);
-    assert_eq!(shown(&admin.request(12, &request(&["n"]))), [(Some("n"), ErrorCode::InvalidReplicationFactor.code())]);
+    assert_eq!(shown(&admin.request(12, &request(&["n"]))), [(Some("n"), ErrorCode::UnknownTopicOrPartition.code())]);
     let mut admin = Admin::new(&[]);
     admin.world.topic("there.is", 1, &[]);
     assert_eq!(
