@@ -82,7 +82,7 @@ keys! {
         "The most unanswered requests of one connection. Further ones are read when an answer was sent.");
     CONNECTIONS_MAX_IDLE_MS: i64 = key("connections.max.idle.ms", long(-1, 600_000),
         "How long a connection may be idle before it is closed; -1 for no limit.").unit(Unit::Millis);
-    DEFAULT_REPLICATION_FACTOR: i64 = dynamic("default.replication.factor", short(1, 1),
+    DEFAULT_REPLICATION_FACTOR: i64 = dynamic("default.replication.factor", Kind::Int(range(1, 1, SHORT)),
         "Replicas of a topic that is created automatically or without a replication factor. In a new cluster, the default is the number of brokers, up to 3.");
     DELETE_TOPIC_ENABLE: bool = dynamic("delete.topic.enable", Kind::Boolean(true), "Whether topics can be deleted.");
     FETCH_MAX_BYTES: i64 = key("fetch.max.bytes", int(1024, 57_671_680),

@@ -7,10 +7,11 @@ use super::layers::{Candidate, DynamicConfigs, Layers, Source};
 use super::queue_keys::safe_default;
 use super::tiering::{TIERED_SEGMENT_BYTES, is_tiered};
 use super::{
-    CLIENT_METRICS_KEYS, CONSUMER_ASSIGNOR_OFFLOAD_ENABLE, DEAD_LETTER_USER, FOLLOWER_REPLICATION_THROTTLED_RATE,
-    GROUP_KEYS, INTERNAL_SEGMENT_BYTES, LEADER_REPLICATION_THROTTLED_RATE, LOG_DIR, REPLICA_ALTER_LOG_DIRS_RATE,
-    SEGMENT_BYTES, SHARE_ASSIGNOR_OFFLOAD_ENABLE, STREAMS_ACCEPTABLE_RECOVERY_LAG, STREAMS_ASSIGNOR_OFFLOAD_ENABLE,
-    STREAMS_NUM_WARMUP_REPLICAS, STREAMS_TASK_OFFSET_INTERVAL_MS, TOPIC_KEYS, broker_keys, derived,
+    BROKER_ID, CLIENT_METRICS_KEYS, CONSUMER_ASSIGNOR_OFFLOAD_ENABLE, DEAD_LETTER_USER,
+    FOLLOWER_REPLICATION_THROTTLED_RATE, GROUP_KEYS, INTERNAL_SEGMENT_BYTES, LEADER_REPLICATION_THROTTLED_RATE,
+    LOG_DIR, NODE_ID, REPLICA_ALTER_LOG_DIRS_RATE, SEGMENT_BYTES, SHARE_ASSIGNOR_OFFLOAD_ENABLE,
+    STREAMS_ACCEPTABLE_RECOVERY_LAG, STREAMS_ASSIGNOR_OFFLOAD_ENABLE, STREAMS_NUM_WARMUP_REPLICAS,
+    STREAMS_TASK_OFFSET_INTERVAL_MS, TOPIC_KEYS, broker_keys, derived,
 };
 
 /// Kafka lists these keys only while they are set. Cruise Control waits until a deleted throttle has no value.
@@ -85,6 +86,11 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedKey> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.broker_candidates(key);
+        // Both keys of the id show the one in effect.
+        if key.name == BROKER_ID.name {
+            let value = layers.get(NODE_ID).to_string();
+            candidates = vec![Candidate { name: key.name, value, factor: 1, source: Source::Static }];
+        }
         // Kafka's clients expect the keys that identify a broker to be set explicitly. So for a key marked
         // `decided_at_start`, report the source as `Static` even if the value is the default.
         if key.decided_at_start && candidates.first().is_some_and(|first| first.source == Source::Default) {

@@ -144,6 +144,15 @@ fn values_determined_at_start_are_never_shown_as_defaults() {
 }
 
 #[test]
+fn the_old_key_of_the_id_shows_the_id_in_effect() {
+    let config = fixed(&[("node.id", "5")]);
+    let rows = describe_broker(&Layers::of(&DynamicConfigs::default(), BrokerId(5), &config));
+    let id = find(&rows, "broker.id");
+    assert_eq!((id.value.as_deref(), id.source), (Some("5"), Source::Static));
+    assert!(matches!(find(&rows, "default.replication.factor").key.kind, super::Kind::Int(_)), "as in Kafka");
+}
+
+#[test]
 fn a_subscription_shows_every_key() {
     let rows = describe_client_metrics(&map(&[("interval.ms", "100")]));
     assert_eq!(rows.len(), CLIENT_METRICS_KEYS.len());
