@@ -31,11 +31,13 @@ pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -
     let mut count = security.credential_count();
     let mut alter_one = |user: &UserChange| {
         let UserChange { name, credentials } = user;
+        // As in Kafka, the error of a single change comes before that of a repetition.
+        let after = check(security, user, count)?;
         if twice.contains(name) || !duplicates(credentials.iter().map(|(mechanism, _)| mechanism)).is_empty() {
             let text = "A user credential cannot be altered twice in the same request";
             return Err(ItemError::new(ErrorCode::DuplicateResource, text));
         }
-        count = check(security, user, count)?;
+        count = after;
         let before = set.len() + removed.len();
         removed.extend(user.outdates(security).map(|other| (name.clone(), other)));
         for (mechanism, credential) in credentials {
@@ -66,7 +68,7 @@ fn check(security: &Security, UserChange { name, credentials }: &UserChange, mut
                 credential.check(*mechanism)?;
                 count += usize::from(!exists);
             }
-            None if exists => count -= 1,
+            None if exists => count = count.saturating_sub(1),
             None => {
                 let text = "Attempt to delete a user credential that does not exist";
                 return Err(ItemError::new(ErrorCode::ResourceNotFound, text));

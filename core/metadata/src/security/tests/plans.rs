@@ -140,7 +140,7 @@ fn invalid_items_are_refused_with_the_codes_of_kafka() {
         with("c", Credential { server_key: vec![0; 64].into(), ..credential(1) }),
         user(&"d".repeat(256), Some(credential(1))),
         with("e", credential(1)),
-        user("e", None),
+        with("e", credential(2)),
         user("f", None),
     ];
     assert_eq!(codes(&mut image, SecurityCommand::AlterUsers(users)), [93, 93, 93, 93, 92, 92, 91]);

@@ -236,6 +236,14 @@ fn users_are_stored_as_keys_and_described_without_them() {
 }
 
 #[test]
+fn a_missing_credential_is_reported_before_a_repetition() {
+    let mut admin = finalized(&[]);
+    assert_eq!(alter_users(&mut admin, &[("a", 1)], vec![upsertion("a", 1, 4_096)]), ["a 91"]);
+    assert_eq!(alter_users(&mut admin, &[], vec![upsertion("a", 1, 4_096)]), ["a 0"]);
+    assert_eq!(alter_users(&mut admin, &[("a", 1), ("a", 1)], Vec::new()), ["a 92"]);
+}
+
+#[test]
 fn the_iterations_are_checked_before_the_length_of_the_password() {
     let short = upsertion("a", 1, 1).with_salted_password(vec![9; 3].into());
     let response = finalized(&[]).request(0, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![short]));
