@@ -9,7 +9,7 @@ const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `pe
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
-const GROUPS: &str = "a group coordinator has fixed threads and buffers, and group.coordinator.rebalance.protocols selects its protocols";
+const GROUPS: &str = "a group coordinator has fixed threads and buffers";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
