@@ -105,6 +105,7 @@ fn resources_are_checked() {
     let code =
         |cluster: &mut Cluster, resource| step(cluster, resource, &[("retention.ms", Set, Some("5"))]).unwrap_err().0;
     assert_eq!(code(&mut cluster, on_topic("nope")), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(code(&mut cluster, on_topic("no good")), ErrorCode::InvalidTopicException);
     assert_eq!(code(&mut cluster, on_topic("")), ErrorCode::InvalidRequest);
     assert_eq!(code(&mut cluster, ConfigResource::Broker(Some(BrokerId(9)))), ErrorCode::InvalidRequest);
     let set = [("retention.ms", Set, Some("5"))];
@@ -347,5 +348,21 @@ fn the_keys_of_placement_wait_for_the_last_broker_of_an_earlier_release() {
         register(&mut cluster, 2, false);
         assert_eq!(set(&mut cluster, "num.partitions", "3"), Ok(()));
         assert_eq!(step(&mut cluster, ConfigResource::Broker(None), &[(key, Delete, None)]), Ok(()));
+    }
+}
+
+#[test]
+fn the_intervals_of_assignments_and_compaction_change_after_the_finalization() {
+    let set = |level, key, value| {
+        step(&mut super::tiering::at_level(level, &[]), ConfigResource::Broker(None), &[(key, Set, Some(value))])
+    };
+    for (key, is_bounded) in [
+        ("group.consumer.assignment.interval.ms", true),
+        ("group.streams.assignment.interval.ms", true),
+        ("log.cleaner.backoff.ms", false),
+    ] {
+        assert!(set(4, key, "15000").unwrap_err().1.contains("millrace cluster finalize"), "{key}");
+        assert_eq!(set(5, key, "15000"), Ok(()), "{key}");
+        assert_eq!(set(5, key, "15001").is_err(), is_bounded, "{key}");
     }
 }

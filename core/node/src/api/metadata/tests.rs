@@ -155,7 +155,7 @@ fn an_initial_topic_is_created_as_it_is_declared() {
 #[test]
 fn creation_that_fails_says_so() {
     let mut admin = Admin::new(&[("default.replication.factor", "3")]);
-    assert_eq!(shown(&admin.request(12, &request(&["n"]))), [(Some("n"), ErrorCode::InvalidReplicationFactor.code())]);
+    assert_eq!(shown(&admin.request(12, &request(&["n"]))), [(Some("n"), ErrorCode::UnknownTopicOrPartition.code())]);
     let mut admin = Admin::new(&[]);
     admin.world.topic("there.is", 1, &[]);
     assert_eq!(
@@ -193,6 +193,22 @@ fn a_listener_the_leader_lacks_is_an_error() {
     };
     assert_eq!(code(5), ErrorCode::LeaderNotAvailable.code());
     assert_eq!(code(6), ErrorCode::ListenerNotFound.code());
+}
+
+#[test]
+fn version_0_omits_a_replica_that_is_down() {
+    let mut world = World::new(1);
+    world.neighbour(2, None);
+    world.neighbour(3, None);
+    let id = world.placed("t", &[&[1, 2, 3]]);
+    world.set_reachable(3, false);
+    let client = world.connect();
+    for (version, error, replicas) in [(0, ErrorCode::ReplicaNotAvailable, 2), (1, ErrorCode::None, 3)] {
+        world.lead(TopicPartition::new(id, 0), 4, &[1, 2]);
+        let response = world.request(client, version, &request(&["t"]));
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!((partition.error_code, partition.replica_nodes.len()), (error.code(), replicas));
+    }
 }
 
 /// Creates a topic with `LARGE_RESPONSE_ITEMS` partitions, so that a worker thread builds its Metadata response. No

@@ -105,6 +105,12 @@ fn a_refused_creation_is_explained_in_the_status() {
 }
 
 #[test]
+fn streams_groups_can_be_switched_off() {
+    let mut apis = finalized(&[("group.coordinator.rebalance.protocols", "classic,consumer")]);
+    assert_eq!(apis.ask(0, &joining(counting())).error_code, ErrorCode::UnsupportedVersion.code());
+}
+
+#[test]
 fn a_group_has_its_own_settings() {
     let mut apis = finalized(&[]);
     apis.configure_group(&[
@@ -121,6 +127,24 @@ fn a_group_has_its_own_settings() {
     assert_eq!(times, [7, 6_000, 50_000].map(Duration::from_millis));
     assert_eq!((own.initial_delay, own.standbys), (Duration::from_millis(9), 2));
     assert_eq!(catalog.streams_settings("other", defaults), defaults);
+}
+
+#[test]
+fn the_default_intervals_of_assignments_change_while_the_broker_runs() {
+    let mut apis = finalized(&[]);
+    let defaults = GroupConfig::default();
+    for (broker, key, value, expected) in [
+        (None, "group.consumer.assignment.interval.ms", "7", [7, 1_000]),
+        (Some(millrace_types::BrokerId(1)), "group.streams.assignment.interval.ms", "9", [7, 9]),
+    ] {
+        let operation = ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
+        let resources = vec![ResourceChange { resource: ConfigResource::Broker(broker), operation }];
+        apis.world.change(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+        let catalog = ImageCatalog::new(apis.world.shared.directory.image());
+        let timings =
+            [catalog.timing("g", defaults.consumer.timing), catalog.streams_settings("g", defaults.streams).timing];
+        assert_eq!(timings.map(|timing| timing.assignment_interval), expected.map(Duration::from_millis));
+    }
 }
 
 #[test]
