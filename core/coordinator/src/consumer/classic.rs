@@ -36,13 +36,15 @@ impl ConsumerGroup {
     ) -> Result<JoinedGroup, RefusedJoin> {
         let refuse = |error| (Arc::<str>::from(""), error);
         let first = if self.accepts(request, work) { protocols.first() } else { None };
-        let decoded =
-            first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
-        let (protocol, subscription) = decoded.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
+        let first = first.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
+        let protocol = first.name.clone();
+        // As in Kafka, a request for a member id needs no valid subscription.
+        let (id, predecessor) = self.classic_identity(ids, request)?;
+        let subscription =
+            ClassicSubscription::decode(&first.metadata).map_err(|_| refuse(ErrorCode::InconsistentGroupProtocol))?;
         if !may_describe_classic(request.principal.as_ref(), &request.client_host, work.catalog, &subscription.topics) {
             return Err(refuse(ErrorCode::TopicAuthorizationFailed));
         }
-        let (id, predecessor) = self.classic_identity(ids, request)?;
         let owned = resolve(&subscription.owned, work.catalog);
         let member = ConsumerMember {
             instance_id: request.instance_id.clone(),

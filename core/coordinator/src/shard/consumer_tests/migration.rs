@@ -106,6 +106,21 @@ fn a_classic_member_syncs_only_a_current_assignment_in_the_version_of_its_subscr
 }
 
 #[test]
+fn a_classic_member_gets_its_id_before_its_subscription_is_read() {
+    let mut stage = Stage::new(|_| {});
+    stage.beat(full("new", 0, &[])).unwrap();
+    let mut ask = |member: &str| {
+        let protocols = vec![JoinProtocol { name: "range".into(), metadata: Bytes::new() }];
+        let request = JoinGroup { protocols, requires_known_member_id: true, ..join(member, &[]) };
+        let GroupResponse::Join(joined) = stage.ask(GroupRequest::Join(request)) else { panic!("no join") };
+        joined
+    };
+    let first = ask("");
+    assert_eq!(first.error, ErrorCode::MemberIdRequired);
+    assert_eq!(ask(&first.member_id).error, ErrorCode::InconsistentGroupProtocol);
+}
+
+#[test]
 fn a_static_member_that_restarts_before_it_hands_over_a_partition_starts_a_rebalance() {
     let fixed = |member: &str, owned: &[i32]| JoinGroup { instance_id: Some("i".into()), ..join(member, owned) };
     for (kept, rebalances) in [(vec![0, 1, 2, 3], 0), (vec![0, 1], 1)] {
