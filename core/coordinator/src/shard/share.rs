@@ -9,7 +9,7 @@ use crate::outcome::Outcome;
 use crate::request::share::ShareRequest;
 use crate::response::share::ShareResponse;
 use crate::response::{GroupResponse, Refusal};
-use crate::share::{DeadLetterCall, Env, QueueStats, ShareGroups};
+use crate::share::{DeadLetterCall, Env, QueueStats, ShareGroups, check_heartbeat};
 
 impl GroupShard {
     /// The number of share groups.
@@ -75,7 +75,8 @@ impl GroupShard {
                 return self.with_shares(now, out, |shares, env| shares.call(token, &id, call, env));
             }
             ShareRequest::Heartbeat(request) => ShareResponse::Heartbeat(
-                self.check_share_id(&request.group)
+                check_heartbeat(&request)
+                    .and_then(|()| self.check_share_id(&request.group))
                     .and_then(|()| self.with_shares(now, out, |shares, env| shares.heartbeat(&request, env))),
             ),
             ShareRequest::Describe(ids) => ShareResponse::Describe(

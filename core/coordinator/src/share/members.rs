@@ -28,7 +28,7 @@ use crate::response::{ConsumerHeartbeatResult, Refusal};
 pub(super) type Assignment = Vec<(TopicId, Vec<i32>)>;
 
 /// Checks the parts of a request that do not depend on the state of the group.
-fn check(request: &ShareHeartbeat) -> Result<(), Refusal> {
+pub(crate) fn check_heartbeat(request: &ShareHeartbeat) -> Result<(), Refusal> {
     let required = [&request.group, &request.client_id, &request.client_host];
     let mut texts = required.into_iter().chain(&request.rack).chain(request.topics.iter().flatten());
     let faults = [
@@ -45,12 +45,12 @@ fn check(request: &ShareHeartbeat) -> Result<(), Refusal> {
 }
 
 impl ShareGroups {
+    /// Answers a request that has passed [`check_heartbeat`].
     pub(crate) fn heartbeat(
         &mut self,
         request: &ShareHeartbeat,
         env: &mut Env<'_>,
     ) -> Result<ConsumerHeartbeatResult, Refusal> {
-        check(request)?;
         if request.epoch == 0 {
             self.create(&request.group, env)?;
         }

@@ -50,6 +50,7 @@ use millrace_types::{BrokerId, Instant, TopicPartition};
 
 pub use dead_letters::{DeadJob, DeadLetterCall, DeadLetters};
 pub use delivery::Cause;
+pub(crate) use members::check_heartbeat;
 pub use queue::QueueStats;
 pub(crate) use record::ShareKey;
 pub(crate) use work::Env;

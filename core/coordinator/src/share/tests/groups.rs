@@ -101,6 +101,9 @@ pub(super) fn a_group_id_has_one_type() {
     let share = ShareHeartbeat { group: "other".into(), member_id: "a".into(), topics, ..Default::default() };
     let ShareResponse::Heartbeat(refused) = stage.share(ShareRequest::Heartbeat(share)) else { panic!() };
     assert_eq!(refused.map_err(|refusal| refusal.error), Err(ErrorCode::GroupIdNotFound));
+    let nameless = ShareHeartbeat { group: "other".into(), ..Default::default() };
+    let ShareResponse::Heartbeat(refused) = stage.share(ShareRequest::Heartbeat(nameless)) else { panic!() };
+    assert_eq!(refused.map_err(|refusal| refusal.error), Err(ErrorCode::InvalidRequest), "the form is checked first");
 }
 
 #[test]
