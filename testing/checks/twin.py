@@ -29,7 +29,6 @@ STOCK = {
 }
 # For the sequences, Kafka gets these in addition to `settings.txt`.
 ONLY_KAFKA = {
-    "auto.create.topics.enable": "true",
     "min.insync.replicas": "1",
     "num.io.threads": "4",
     "share.coordinator.state.topic.num.partitions": "5",

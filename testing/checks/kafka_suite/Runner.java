@@ -198,7 +198,8 @@ public class Runner implements TestExecutionListener, ExecutionCondition, Invoca
         record(name(test), verdict, said);
         current = null;
         since = System.currentTimeMillis();
-        if (test.isTest()) {
+        // The first test of this class starts a cluster that the others use too.
+        if (test.isTest() && !testClass.getSimpleName().equals("ConnectorRestartApiIntegrationTest")) {
             clean();
         }
     }
