@@ -25,6 +25,10 @@ public class Runner implements TestExecutionListener, ExecutionCondition, Invoca
     static final Set<String> NOTES = new ConcurrentSkipListSet<>();
     static final Set<String> LEFT_OUT = new HashSet<>();
     static final Map<String, Boolean> IS_COMBINED = new HashMap<>();
+    /** The classes in which a test starts a cluster that later tests use too. */
+    static final Set<String> SHARING_CLUSTERS =
+            Set.of("ConnectorRestartApiIntegrationTest", "OffsetsApiIntegrationTest");
+
     static volatile boolean isTearingDown;
     static volatile long since = System.currentTimeMillis();
     static volatile String current;
@@ -198,8 +202,7 @@ public class Runner implements TestExecutionListener, ExecutionCondition, Invoca
         record(name(test), verdict, said);
         current = null;
         since = System.currentTimeMillis();
-        // The first test of this class starts a cluster that the others use too.
-        if (test.isTest() && !testClass.getSimpleName().equals("ConnectorRestartApiIntegrationTest")) {
+        if (test.isTest() && !SHARING_CLUSTERS.contains(testClass.getSimpleName())) {
             clean();
         }
     }
