@@ -32,8 +32,12 @@ pub(super) fn assign(members: &[Candidate<'_>], tasks: &[(Task, usize)]) -> Vec<
     let had = |task: &Task, role: Role| previous.get(&task.with_role(role)).cloned().unwrap_or_default();
     let mut board = Board::new(members, tasks);
 
+    // A member with too many tasks keeps the lowest partitions, and so gives up a part of each subtopology.
+    let mut by_partition: Vec<usize> = (0..tasks.len()).collect();
+    by_partition.sort_by_key(|at| tasks[*at].0.partition);
     for role in [Role::Active, Role::Standby] {
-        for (at, (task, _)) in tasks.iter().enumerate() {
+        for &at in &by_partition {
+            let (task, _) = &tasks[at];
             if board.places[at].is_empty()
                 && let Some(member) = had(task, role).into_iter().find(|member| board.has_active_room(*member))
             {
@@ -192,6 +196,16 @@ mod tests {
     fn a_new_process_gets_tasks_although_each_thread_has_only_one() {
         let before = run(&[0, 0], &[], &tasks(2, 0));
         assert_eq!(actives(&run(&[0, 0, 1, 1], &before, &tasks(2, 0))), [vec![0], vec![], vec![1], vec![]]);
+    }
+
+    #[test]
+    fn a_new_member_gets_a_part_of_each_subtopology() {
+        let mut both = tasks(2, 0);
+        both.extend(
+            tasks(2, 0).into_iter().map(|(task, standbys)| (Task { subtopology: "1".into(), ..task }, standbys)),
+        );
+        let before = run(&[0], &[], &both);
+        assert_eq!(actives(&run(&[0, 1], &before, &both)), [vec![0, 0], vec![1, 1]]);
     }
 
     #[test]
