@@ -52,10 +52,16 @@ impl StreamsGroup {
 
     /// Checks the member id and the epoch of a member that has already joined, and returns the id.
     fn sender(&self, request: &StreamsHeartbeat) -> Result<Arc<str>, Refusal> {
-        let current = self.find(&request.member_id, request.instance_id.as_ref())?;
+        let id = &request.member_id;
+        let current = self.find(id, request.instance_id.as_ref()).map_err(|error| match error {
+            ErrorCode::UnknownMemberId => {
+                Refusal::new(error, &format!("Member {id} is not a member of group {}.", request.group))
+            }
+            _ => error.into(),
+        })?;
         let owned = request.owned.as_ref().map(|owned| current.with_missed_promotions(owned, &BTreeSet::new()));
-        if current.accepts(request.epoch, owned.as_ref(), self.heard.get(&request.member_id)) {
-            return Ok(request.member_id.clone());
+        if current.accepts(request.epoch, owned.as_ref(), self.heard.get(id)) {
+            return Ok(id.clone());
         }
         let text = format!("The member epoch is {}, not {}. The member must join again.", current.epoch, request.epoch);
         Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text))
