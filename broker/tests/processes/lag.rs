@@ -205,8 +205,9 @@ fn commands_routes_and_metrics_know_a_streams_group() {
         (document(&cluster, "group list --json")["lag"] == 5).then_some(())
     });
     assert_eq!((1..=3).map(|id| cluster.metric(id, "millrace_groups_streams")).sum::<f64>(), 1.0);
-    for (method, path) in [("PATCH", "/api/v1/groups/app/offsets"), ("DELETE", "/api/v1/groups/app")] {
-        assert_eq!(cluster.broker(1).json(method, path, r#"{"to": "latest"}"#).1["error"], "NON_EMPTY_GROUP");
+    let reset = ("PATCH", "/api/v1/groups/app/offsets", r#"{"to": "latest"}"#);
+    for (method, path, body) in [reset, ("DELETE", "/api/v1/groups/app", "")] {
+        assert_eq!(cluster.broker(1).json(method, path, body).1["error"], "NON_EMPTY_GROUP");
     }
 
     assert_eq!(client.call(&streams_beat("app", -1), 0).error_code, 0);
