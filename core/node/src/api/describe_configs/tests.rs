@@ -150,7 +150,7 @@ fn every_version_lists_the_keys_of_a_group() {
         let wanted = request(vec![resource(32, "g", None), resource(32, "other", None)]).with_include_synonyms(true);
         let response = admin.request(version, &wanted);
         let [group, other] = &response.results[..] else { panic!("{response:?}") };
-        assert_eq!((group.error_code, group.configs.len(), other.configs.len()), (0, 28, 28));
+        assert_eq!((group.error_code, group.configs.len(), other.configs.len()), (0, 30, 30));
         let timeout = group.configs.iter().find(|row| row.name.as_str() == "consumer.session.timeout.ms").unwrap();
         assert_eq!((timeout.value.as_deref(), timeout.config_source), (Some("50000"), 8));
         let synonyms: Vec<_> = timeout.synonyms.iter().map(|one| (one.name.as_str(), one.source)).collect();
