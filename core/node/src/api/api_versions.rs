@@ -8,6 +8,7 @@ use millrace_metadata::Image;
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::{APIS, Api, Context, Step, apps, features};
+use crate::connection_state::Library;
 use crate::wire::{self, WireError};
 
 /// The API `ApiVersions`.
@@ -30,7 +31,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         if !is_software(name) || !is_software(version) {
             return cx.reply(&response(ErrorCode::InvalidRequest, Vec::new()));
         }
-        cx.connection.is_own_library = name == "millrace-client";
+        cx.connection.library = match name {
+            "millrace-client" => Library::Millrace,
+            "apache-kafka-java" => Library::Java,
+            _ => Library::Other,
+        };
         let connection = cx.connection.id.0;
         let client_id = cx.client_id;
         tracing::debug!(connection, client_id, software = name, version, "client reported its software");

@@ -8,12 +8,14 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use kafka_protocol::messages::{ApiKey, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::leaders::LeaderQuery;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use self::page::Page;
 use super::access::Resource;
 use super::answer::Source;
+use super::elections::{self, NeededLeaders};
 use super::{Api, Context, Step, authorized};
 use crate::wire::{self, WireError};
 
@@ -27,6 +29,22 @@ struct Start {
 }
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    elections::hold(cx, body, question, answer)
+}
+
+/// The partitions whose leaders the response contains.
+fn question(cx: &Context<'_>, body: Bytes) -> Result<NeededLeaders, WireError> {
+    let request: DescribeTopicPartitionsRequest = wire::decode(body, cx.version)?;
+    let image = cx.image();
+    let named = request.topics.iter().filter_map(|topic| image.topic(&topic.name));
+    // Waiting for the election in a hidden topic would reveal that the topic exists.
+    let visible = named.filter(|topic| cx.allows(Operation::Describe, Resource::Topic(&topic.name)));
+    let ids = visible.map(|topic| topic.id).collect();
+    let asked = if request.topics.is_empty() { LeaderQuery::All } else { LeaderQuery::Topics(ids) };
+    Ok(NeededLeaders { asked, changes_nothing: true })
+}
+
+fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeTopicPartitionsRequest = wire::decode(body.clone(), cx.version)?;
     cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let limit = limit(cx, &request);

@@ -16,7 +16,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
 use self::auto_create::PendingCreation;
-use self::response::{Item, Options};
+use self::response::{Item, Listing, Options};
 use super::access::Resource;
 use super::answer::LARGE_RESPONSE_ITEMS;
 use super::elections::{self, NeededLeaders};
@@ -60,7 +60,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let options = Options {
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
-        all_brokers: referral::manages_brokers(cx),
+        brokers: Listing::for_client(cx),
     };
     // An empty list means all topics in version 0. In later versions, null means all topics, and an empty list means
     // none.

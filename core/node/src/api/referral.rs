@@ -46,6 +46,7 @@ use millrace_types::{BrokerId, TopicPartition};
 
 use super::Context;
 use super::elections::{NeededLeaders, Read};
+use crate::connection_state::Library;
 use crate::wire::WireError;
 
 /// A broker that is cut off answers for this long, so that a new client learns the other brokers, and a tool the state.
@@ -95,7 +96,7 @@ fn lowest_fit(cx: &Context<'_>) -> Option<BrokerId> {
 /// Whether the client is the HTTP interface, or the Rust client or command line of any release. These also manage
 /// unlisted brokers, and can address only those that they see.
 pub(super) fn manages_brokers(cx: &Context<'_>) -> bool {
-    cx.connection.origin.is_local || cx.connection.is_own_library
+    cx.connection.origin.is_local || cx.connection.library == Library::Millrace
 }
 
 /// The brokers that clients do not see, because tools put replicas on every listed broker. The controller stays.

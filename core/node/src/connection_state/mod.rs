@@ -55,6 +55,14 @@ impl Origin {
     }
 }
 
+/// A client library, as far as its responses differ from those for others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Library {
+    Millrace,
+    Java,
+    Other,
+}
+
 /// The state of a connection between its requests.
 #[derive(Debug)]
 pub struct ConnectionState {
@@ -70,8 +78,8 @@ pub struct ConnectionState {
     pub(crate) session_end: Instant,
     /// The beginning of the client id of the first request.
     pub(crate) client_id: Option<Arc<str>>,
-    /// Whether the client has named Millrace's own library as its software.
-    pub(crate) is_own_library: bool,
+    /// The library that the client has named as its software.
+    pub(crate) library: Library,
     /// The remembered ACL decisions for `principal`.
     pub(crate) decisions: Decisions,
     /// The client's quotas, and the wait that they have imposed.
@@ -107,7 +115,7 @@ impl ConnectionState {
             origin,
             session_end: Instant::NEVER,
             client_id: None,
-            is_own_library: false,
+            library: Library::Other,
             decisions: Decisions::default(),
             throttle: Throttle::default(),
             watches: Watches::default(),

@@ -5,7 +5,7 @@
 //! member because only that one may lead again, but here any majority can elect a leader.
 //!
 //! An unreachable broker stays in the list of brokers for 5 s. librdkafka drops the partitions of a missing broker, and
-//! asks again only a second later.
+//! asks again only a second later. Java's clients do not need that delay.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use crate::api::access::Resource;
 use crate::api::answer::{LARGE_RESPONSE_ITEMS, Source};
 use crate::api::referral;
 use crate::api::{Context, Step, authorized, lookup};
+use crate::connection_state::Library;
 use crate::wire::WireError;
 
 /// From this version on, `LISTENER_NOT_FOUND` is returned if the leader has no endpoint on the client's listener.
@@ -37,7 +38,30 @@ const OFFLINE_FROM: i16 = 5;
 pub(super) struct Options {
     pub(super) topic_operations: bool,
     pub(super) cluster_operations: bool,
-    pub(super) all_brokers: bool,
+    pub(super) brokers: Listing,
+}
+
+/// The brokers that a response lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Listing {
+    /// The reachable brokers that serve clients.
+    Serving,
+    /// Also those that have just been lost.
+    AlsoLost,
+    /// Also the unlisted ones, such as witnesses.
+    AlsoUnlisted,
+}
+
+impl Listing {
+    pub(super) fn for_client(cx: &Context<'_>) -> Self {
+        if referral::manages_brokers(cx) {
+            Self::AlsoUnlisted
+        } else if cx.connection.library == Library::Java {
+            Self::Serving
+        } else {
+            Self::AlsoLost
+        }
+    }
 }
 
 /// One topic of the response.
@@ -65,10 +89,12 @@ impl ClusterSnapshot {
     fn now(cx: &Context<'_>, options: Options) -> Self {
         let image = cx.image();
         let mut silent = lookup::silent(cx.directory, &image);
-        // Clients must reach the new leaders before they drop a broker.
-        silent.retain(|id| !cx.directory.hints().has_just_lost(*id));
+        if options.brokers != Listing::Serving {
+            // Clients must reach the new leaders before they drop a broker.
+            silent.retain(|id| !cx.directory.hints().has_just_lost(*id));
+        }
         silent.extend(referral::hidden(cx));
-        if !options.all_brokers {
+        if options.brokers != Listing::AlsoUnlisted {
             silent.extend(referral::unlisted(cx, &image));
         }
         Self { image, silent }
@@ -132,9 +158,8 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
 /// listener and the client's identity are added to the key elsewhere.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
-    bytes.extend(
-        [options.topic_operations, options.cluster_operations, options.all_brokers, items.is_some()].map(u8::from),
-    );
+    bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));
+    bytes.put_u8(options.brokers as u8);
     for (kind, name, id, error) in items.into_iter().flatten().map(Item::key) {
         bytes.put_u8(kind);
         bytes.put_u64(name.len() as u64);

@@ -1,9 +1,10 @@
 //! Tests of requests that wait for an election in progress.
 
+use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    FetchRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest, MetadataRequest,
-    MetadataResponse, ProduceRequest,
+    ApiVersionsRequest, DescribeTopicPartitionsRequest, FetchRequest, FindCoordinatorRequest, ListGroupsRequest,
+    ListTransactionsRequest, MetadataRequest, MetadataResponse, ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::vitals::Handicap;
@@ -138,6 +139,34 @@ fn a_fetch_behind_a_waiting_metadata_request_receives_new_records() {
     assert_eq!(world.receive::<MetadataRequest>(connection, 9).expect("an answer").0, 1);
     let (_, response) = world.receive::<FetchRequest>(connection, 11).expect("records");
     assert!(!response.responses[0].partitions[0].records.as_ref().expect("records").is_empty());
+}
+
+#[test]
+fn a_description_of_partitions_waits_for_their_leaders() {
+    let (mut world, connection, at) = fixture();
+    let topic = TopicRequest::default().with_name(topic_name("t"));
+    let request = DescribeTopicPartitionsRequest::default().with_topics(vec![topic]);
+    world.send(connection, 0, 1, &request.with_response_partition_limit(10));
+    elect(&mut world, at[0], 3);
+    assert!(world.receive_bytes(connection).is_none());
+    elect(&mut world, at[1], 4);
+    let (_, response) = world.receive::<DescribeTopicPartitionsRequest>(connection, 0).expect("an answer");
+    assert_eq!(response.topics[0].partitions.iter().map(|row| row.leader_id.0).collect::<Vec<_>>(), [3, 4, 1]);
+}
+
+#[test]
+fn a_broker_that_has_just_stopped_is_not_listed_for_java() {
+    let (mut world, _, _) = fixture();
+    world.shared.directory.hints().set_just_lost(millrace_types::BrokerId(2), true);
+    for (software, is_listed) in [("librdkafka", true), ("apache-kafka-java", false)] {
+        let connection = world.connect();
+        let hello = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str(software))
+            .with_client_software_version(StrBytes::from_static_str("1"));
+        world.request(connection, 3, &hello);
+        let brokers = world.request(connection, 12, &MetadataRequest::default().with_topics(Some(Vec::new()))).brokers;
+        assert_eq!(brokers.iter().any(|broker| broker.node_id.0 == 2), is_listed, "{software}");
+    }
 }
 
 #[test]
