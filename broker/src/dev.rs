@@ -15,6 +15,7 @@ use millrace_http::control::{self, Switch};
 use millrace_metadata::config::{self as keys, Difference, Fidelity};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, CreateTopics, ItemError, NewTopic};
 use millrace_node::fault::Faults;
+use millrace_node::warn_of_default_replicas;
 use millrace_server::error::StartError;
 use millrace_server::own_client::metadata::submit;
 use millrace_server::state::ServerState;
@@ -120,6 +121,9 @@ async fn create_topics(
     until(brokers, "the other brokers", |one| one.node.directory.image().brokers().len() >= brokers.len()).await?;
     let first = &brokers[0];
     let missing = topics.iter().filter(|topic| first.node.directory.image().topic(&topic.name).is_none());
+    for topic in missing.clone().filter(|topic| topic.replication_factor == -1) {
+        warn_of_default_replicas(fidelity, &first.node.directory.image(), &topic.name);
+    }
     let create = Command::CreateTopics(CreateTopics { topics: missing.cloned().collect(), validate_only: false });
     let mut commands = vec![create];
     if !fidelity.removes(Difference::InternalTopics) {

@@ -3,7 +3,7 @@
 //! The broker cannot see what a test expects. So it warns as soon as a request or a topic could depend on a difference.
 
 use millrace_metadata::config::{Difference, Fidelity};
-use millrace_metadata::{ItemError, Outcome, Topic, is_internal};
+use millrace_metadata::{Image, ItemError, Outcome, Topic, is_internal};
 use millrace_types::ErrorCode;
 
 /// No test waits this many milliseconds, so longer times of a topic cause no warning.
@@ -22,10 +22,17 @@ pub(crate) fn warn(fidelity: &Fidelity, difference: Difference, subject: &str) {
     }
 }
 
+/// Warns if `topic` gets more replicas by default than it would on Kafka.
+pub fn warn_of_default_replicas(fidelity: &Fidelity, image: &Image, topic: &str) {
+    if image.brokers().len() > 1 {
+        warn(fidelity, Difference::DefaultReplicas, topic);
+    }
+}
+
 /// Checks a value that a request gives to `key`.
 ///
 /// # Errors
-/// `INVALID_CONFIG` if Kafka refuses the setting, and the broker follows Kafka.
+/// Kafka's error if it refuses the setting, and the broker follows Kafka.
 pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>) -> Outcome<()> {
     if fidelity.is_checked()
         && let Some(value) = value
@@ -34,7 +41,9 @@ pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>)
         let setting = format!("{key}={value:.200}");
         if fidelity.removes(difference) {
             let text = format!("{setting} is refused because of --strict: {}.", difference.on_kafka());
-            return Err(ItemError::new(ErrorCode::InvalidConfig, text));
+            let is_of_broker = difference == Difference::BrokerSetting;
+            let code = if is_of_broker { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
+            return Err(ItemError::new(code, text));
         }
         warn(fidelity, difference, &setting);
     }

@@ -46,6 +46,7 @@ pub mod wire;
 pub use api::BuildJob;
 pub use call::{Answer, Call};
 pub use fetch_session::FetchSessions;
+pub use fidelity::warn_of_default_replicas;
 pub use front_state::FrontState;
 pub use partition_counts::PartitionCounts;
 pub use producer_ids::ProducerIds;

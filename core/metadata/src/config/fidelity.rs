@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::broker_keys::*;
 use super::group_keys::*;
-use super::log_keys::LOG_SEGMENT_BYTES;
+use super::log_keys::{LOG_CLEANUP_POLICY, LOG_RETENTION_MS, LOG_SEGMENT_BYTES};
+use super::replica_keys::REPLICA_LAG_TIME_MAX_MS;
+use super::security_keys::MAX_CONNECTION_CREATION_RATE;
 use super::store_keys::REMOTE_STORE_URL;
 use super::topic_keys::*;
 
@@ -47,6 +49,7 @@ differences! {
     OwnKey: "Kafka 4.4 refuses this key, which only Millrace has";
     SmallSegments: "Kafka refuses segments below 1 MiB; its key for tests is internal.segment.bytes";
     EmptyPolicy: "Kafka refuses a list of cleanup policies with an empty element";
+    BrokerSetting: "Kafka refuses this change of a running broker";
     ManyRecordLocks unless GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: "Kafka allows at most 4000 record locks";
     TieredStorage unless REMOTE_STORE_URL: "Kafka refuses tiered storage unless its brokers have a plugin for it";
     AutoCreation: "Kafka returns an error to the Metadata request that creates a topic, and the client must ask again";
@@ -89,6 +92,19 @@ const OWN_KEYS: &[&str] = &[
     UNCLEAN_RECOVERY_STRATEGY.name,
 ];
 
+/// The broker keys that Kafka reads only at its start.
+const FIXED_KEYS: &[&str] = &[
+    AUTO_CREATE_TOPICS_ENABLE.name,
+    DEFAULT_REPLICATION_FACTOR.name,
+    DELETE_TOPIC_ENABLE.name,
+    NUM_PARTITIONS.name,
+    REPLICA_LAG_TIME_MAX_MS.name,
+];
+
+/// The broker keys for which Kafka refuses 0.
+const NONZERO_KEYS: &[&str] =
+    &[LOG_RETENTION_MS.name, MAX_CONNECTIONS.name, MAX_CONNECTIONS_PER_IP.name, MAX_CONNECTION_CREATION_RATE.name];
+
 impl Difference {
     /// Returns the difference on which a request relies if it sets `key` to `value`.
     #[must_use]
@@ -99,7 +115,9 @@ impl Difference {
             Some(Self::OwnKey)
         } else if key == SEGMENT_BYTES.name || key == LOG_SEGMENT_BYTES.name {
             (number? < (1 << 20)).then_some(Self::SmallSegments)
-        } else if key == CLEANUP_POLICY.name {
+        } else if FIXED_KEYS.contains(&key) || (NONZERO_KEYS.contains(&key) && number == Some(0)) {
+            Some(Self::BrokerSetting)
+        } else if key == CLEANUP_POLICY.name || key == LOG_CLEANUP_POLICY.name {
             (value.contains(',') && value.split(',').any(|one| one.trim().is_empty())).then_some(Self::EmptyPolicy)
         } else if key == SHARE_PARTITION_MAX_RECORD_LOCKS.name {
             (number? > 4_000).then_some(Self::ManyRecordLocks)
@@ -227,6 +245,7 @@ mod tests {
             ("cleanup.policy", "compact, delete"),
             ("share.partition.max.record.locks", "4000"),
             ("remote.storage.enable", "false"),
+            ("log.retention.ms", "1"),
         ] {
             assert_eq!(Difference::of_setting(key, value), None, "{key}={value}");
         }

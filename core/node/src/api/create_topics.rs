@@ -5,7 +5,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{Difference, derived, describe_topic};
+use millrace_metadata::config::{derived, describe_topic};
 use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Image, ItemError, NewTopic, Outcome};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
@@ -54,9 +54,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
 }
 
-fn check_fidelity(cx: &Context<'_>, topic: &CreatableTopic) -> Outcome<()> {
-    if topic.replication_factor == -1 && topic.assignments.is_empty() && cx.image().brokers().len() > 1 {
-        fidelity::warn(cx.fidelity(), Difference::DefaultReplicas, &topic.name);
+pub(super) fn check_fidelity(cx: &Context<'_>, topic: &CreatableTopic) -> Outcome<()> {
+    if topic.replication_factor == -1 && topic.assignments.is_empty() {
+        fidelity::warn_of_default_replicas(cx.fidelity(), &cx.image(), &topic.name);
     }
     for config in &topic.configs {
         fidelity::check_setting(cx.fidelity(), &config.name, config.value.as_deref())?;

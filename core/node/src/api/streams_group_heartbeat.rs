@@ -118,7 +118,14 @@ fn create_missing(cx: &mut Context<'_>, mut beat: StreamsHeartbeatResult) -> Res
         explain(&mut beat, &format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
         return cx.reply(&accepted(beat, cx.version));
     }
-    let topics = missing.iter().map(|topic| create_topics::new_topic(&creatable(topic))).collect();
+    let wanted: Vec<CreatableTopic> = missing.iter().map(creatable).collect();
+    for topic in &wanted {
+        if let Err(ItemError { message, .. }) = create_topics::check_fidelity(cx, topic) {
+            explain(&mut beat, &format!("Creation failed: {} ({message}).", topic.name.as_str()));
+            return cx.reply(&accepted(beat, cx.version));
+        }
+    }
+    let topics = wanted.iter().map(create_topics::new_topic).collect();
     let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
     let timeout_ms = millis(CREATION_WAIT.min(beat.interval));
     let finish = move |cx: &Context<'_>, result: CommandResult| {

@@ -36,6 +36,15 @@ fn refuses(admin: &mut Admin, key: &str, value: &str) -> bool {
     create(admin, &[(key, value)]).error_code == ErrorCode::InvalidConfig.code()
 }
 
+/// Sets a key of the resource `name`, whose type has the code `kind`. Returns the error code.
+fn alter(admin: &mut Admin, kind: i8, name: &str, key: &str, value: &str) -> i16 {
+    let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+    let request =
+        m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
+    admin.request(1, &request).responses[0].error_code
+}
+
 /// Writes a record to a new topic, and waits 29.5 s. The broker's clock has then passed 30 s, but the log is younger.
 fn idle_partition(admin: &mut Admin, configs: &[(&str, &str)]) -> TopicPartition {
     let world = &mut admin.world;
@@ -63,13 +72,12 @@ fn acts_like_kafka(admin: &mut Admin, difference: Difference) -> bool {
             let message = create(admin, &[("remote.storage.enable", "true")]).error_message;
             message.is_some_and(|message| message.contains(difference.on_kafka()))
         }
+        Difference::BrokerSetting => {
+            let changes = [("num.partitions", "3"), ("log.retention.ms", "0")];
+            changes.iter().all(|(key, value)| alter(admin, 4, "", key, value) == ErrorCode::InvalidRequest.code())
+        }
         Difference::ManyRecordLocks => {
-            let key = text("share.partition.max.record.locks");
-            let config = AlterableConfig::default().with_name(key).with_value(Some(text("4001")));
-            let group = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("g"));
-            let request =
-                m::IncrementalAlterConfigsRequest::default().with_resources(vec![group.with_configs(vec![config])]);
-            admin.request(1, &request).responses[0].error_code == ErrorCode::InvalidConfig.code()
+            alter(admin, 32, "g", "share.partition.max.record.locks", "4001") == ErrorCode::InvalidConfig.code()
         }
         Difference::AutoCreation => {
             let topics = vec![MetadataRequestTopic::default().with_name(Some(topic("t")))];

@@ -54,7 +54,10 @@ impl GroupApis {
     }
 
     fn with_config(config: &[(&str, &str)]) -> Self {
-        let mut world = World::with_config(1, config);
+        Self::in_world(World::with_config(1, config))
+    }
+
+    fn in_world(mut world: World) -> Self {
         world.topic("t", 2, &[]);
         let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
         let connection = ConnectionState::new(ConnectionId(1), origin);

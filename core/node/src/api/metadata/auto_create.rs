@@ -120,7 +120,10 @@ impl PendingCreation {
                         Ok(_) if cx.fidelity().removes(Difference::AutoCreation) => {
                             self.refuse(name, ErrorCode::UnknownTopicOrPartition);
                         }
-                        Ok(_) => fidelity::warn(cx.fidelity(), Difference::AutoCreation, &name),
+                        Ok(_) => {
+                            fidelity::warn(cx.fidelity(), Difference::AutoCreation, &name);
+                            fidelity::warn_of_default_replicas(cx.fidelity(), &cx.image(), &name);
+                        }
                     }
                 }
             }

@@ -2,6 +2,7 @@
 
 use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TaskIds, TopicInfo, Topology};
 use millrace_coordinator::Catalog;
+use millrace_metadata::config::Fidelity;
 use millrace_types::acl::{Operation, Permission, ResourceType};
 
 use super::*;
@@ -102,6 +103,18 @@ fn a_refused_creation_is_explained_in_the_status() {
     assert!(detail.contains("and 1 additional topics; Creation failed: log0 (The rule `log*: "), "{detail}");
     assert!(detail.ends_with(") and 1 more."), "{detail}");
     assert_eq!(joined.heartbeat_interval_ms, 5_000);
+}
+
+#[test]
+fn a_strict_broker_refuses_an_internal_topic_that_kafka_refuses() {
+    let mut apis = GroupApis::in_world(World::with_fidelity(1, &[], Fidelity::of_dev(true, &[])));
+    apis.create_offsets_topic();
+    apis.world.finalize();
+    let small = KeyValue::default().with_key(string("segment.bytes")).with_value(string("10000"));
+    let changelog = TopicInfo::default().with_name(topic("log")).with_topic_configs(vec![small]);
+    let joined = apis.ask(0, &joining(counting().with_state_changelog_topics(vec![changelog])));
+    assert!(details(&joined).concat().contains("Creation failed: log (segment.bytes=10000 is refused"), "{joined:?}");
+    assert!(apis.world.shared.directory.image().topic("log").is_none());
 }
 
 #[test]
