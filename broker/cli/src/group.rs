@@ -1,6 +1,6 @@
 //! `millrace group`: list, describe and delete consumer groups, and reset their offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
@@ -198,9 +198,12 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
 
 async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
     let mut described = admin.describe_groups(&[&args.group]).await?.pop().and_then(|(_, group)| group.ok());
-    if let Some(group) = &mut described {
-        // A reset needs no right to the whole topology, and the coordinator refuses it anyway if there are members.
-        let _ignored = group_streams::complete(admin, group).await;
+    let mut repartition_topics = BTreeSet::new();
+    // A reset needs no right to the whole topology, and the coordinator refuses it anyway if there are members.
+    if let Some(group) = &mut described
+        && let Ok(Some(details)) = group_streams::complete(admin, group).await
+    {
+        repartition_topics = details.repartition_topics;
     }
     if let Some(text) =
         described.as_ref().and_then(|group| obstacle(&format!("group {}", args.group), group.members.len()))
@@ -215,7 +218,7 @@ async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Resul
     let committed = if is_share { starts(admin, &path).await? } else { admin.group_offsets(&args.group).await? };
     let partitions = match &args.topic {
         Some(topic) => partitions_of(admin, topic, &args.partition).await?,
-        None => committed.keys().cloned().collect(),
+        None => committed.keys().filter(|at| !repartition_topics.contains(&*at.topic)).cloned().collect(),
     };
     if partitions.is_empty() {
         let hint = "name the topic with --topic";

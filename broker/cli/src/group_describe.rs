@@ -9,8 +9,8 @@ use futures_util::{StreamExt, stream};
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use millrace_server::clock::Clock;
-use millrace_services::groups::streams::StreamsDetails;
 use millrace_services::lag::Lag;
+use millrace_services::streams::StreamsDetails;
 use millrace_types::Instant;
 use serde_json::{Value, json};
 
@@ -136,9 +136,11 @@ async fn bounds(connect: &ConnectFlags, admin: &Admin, groups: &[Group]) -> Resu
 }
 
 impl Group {
-    /// The partitions with a committed offset or an assignment.
+    /// The partitions with a committed offset or an assignment, and the inputs of a streams group.
     fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.committed.keys().chain(self.described.members.iter().flat_map(|member| &member.assignment))
+        let assigned = self.described.members.iter().flat_map(|member| &member.assignment);
+        let inputs = self.streams.iter().flat_map(|details| &details.input_partitions);
+        self.committed.keys().chain(assigned).chain(inputs)
     }
 
     fn rows(&self, starts: &BTreeMap<TopicPartition, i64>, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Row> {

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::streams_group_describe_response::Member;
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError};
-use millrace_services::groups::streams::{self, PartitionCounts, STREAMS, StreamsDetails};
+use millrace_services::streams::{self, PartitionCounts, STREAMS, StreamsDetails};
 
 use super::connect::table;
 

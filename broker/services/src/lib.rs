@@ -50,6 +50,7 @@ pub mod records;
 pub mod schemas;
 pub mod sizes;
 pub mod status;
+pub mod streams;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

@@ -213,7 +213,8 @@ fn commands_routes_and_metrics_know_a_streams_group() {
     assert_eq!(client.call(&streams_beat("app", -1), 0).error_code, 0);
     assert_eq!(run(&cluster, "group reset-offsets app --to-earliest"), "t-0: 3 -> 0\n");
     let empty = get(&cluster, "groups/app");
-    assert!(empty["state"] == "Empty" && empty["group_type"] == "streams" && empty["total_lag"] == 4, "{empty}");
+    assert!(empty["state"] == "Empty" && empty["group_type"] == "streams" && empty["total_lag"] == 8, "{empty}");
+    assert_eq!(document(&cluster, "group describe app --json")["total_lag"], 8, "t-1 counts without a commit");
     run(&cluster, "group delete app");
     assert_eq!(get(&cluster, "groups")["total"], 0);
 
@@ -225,6 +226,28 @@ fn commands_routes_and_metrics_know_a_streams_group() {
     }
     assert!(run(&cluster, "group describe early").contains("not ready: source topics are missing: none"));
     assert_eq!(get(&cluster, "groups?state=NotReady")["groups"][0]["group_type"], "streams");
+}
+
+#[test]
+fn a_reset_leaves_out_the_repartition_topics_of_a_streams_group() {
+    let cluster = start();
+    let mut client = coordinator(&cluster, "app");
+    let repartition = TopicName(text("paid"));
+    let mut join = streams_join("app", "t");
+    let parts = &mut join.topology.as_mut().unwrap().subtopologies;
+    parts[0].repartition_sink_topics.push(repartition.clone());
+    let source = TopicInfo::default().with_name(repartition).with_partitions(1);
+    parts.push(Subtopology::default().with_subtopology_id(text("1")).with_repartition_source_topics(vec![source]));
+    commit(&mut client, "app", "t", 0, 3);
+    commit(&mut client, "app", "paid", 0, 0);
+    until("a member", || (client.call(&join, 0).error_code == 0).then_some(()));
+    assert_eq!(client.call(&streams_beat("app", -1), 0).error_code, 0);
+
+    assert_eq!(run(&cluster, "group reset-offsets app --to-earliest"), "t-0: 3 -> 0\n");
+    assert_eq!(run(&cluster, "group reset-offsets app --topic paid --to-earliest"), "paid-0: 0 -> 0\n");
+    let (_, reset) = cluster.broker(1).json("PATCH", "/api/v1/groups/app/offsets", r#"{"to": "earliest"}"#);
+    let topics: Vec<_> = reset["offsets"].as_array().unwrap().iter().map(|moved| &moved["topic"]).collect();
+    assert_eq!(topics, ["t", "t"]);
 }
 
 /// A record without a timestamp must not hide the age in the group's other partition.

@@ -9,7 +9,6 @@ use millrace_types::{BrokerId, ErrorCode, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::streams::{self, PartitionCounts, STREAMS, StreamsDetails};
 use super::summary::{self, GroupSummary, group_id, no_group};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
@@ -17,6 +16,7 @@ use crate::history::{self, SLOT_MS};
 use crate::lag::coordinators::read;
 use crate::lag::jobs;
 use crate::lag::positions::{self, Group, Lag, Position};
+use crate::streams::{self, PartitionCounts, STREAMS, StreamsDetails};
 
 /// The number of steps between samples over which the speed of a group is measured.
 const CATCH_UP_STEPS: usize = 6;
@@ -95,7 +95,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
         let (coordinator, group) = summary::load(&caller, &id).await?.ok_or_else(|| no_group(&id))?;
         let is_queue = jobs::is_queue(&caller.node.directory.image(), &group);
-        let Group { described: group, mut positions } = group;
+        let Group { described: group, mut positions, .. } = group;
         let has_consumer_protocol = caller.node.directory.image().membership().supports(Feature::ConsumerProtocol);
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&id)]);
         let (is_classic, (sampled, _), (), queue) = join4(

@@ -5,7 +5,6 @@ mod idle;
 mod list;
 mod remove;
 mod reset;
-pub mod streams;
 mod summary;
 mod target;
 mod transactions;

@@ -166,7 +166,8 @@ fn plan(caller: &Caller, id: &str, reset: &Reset, group: Option<&Group>) -> Resu
                 plan.extend((0..count).map(|number| ((name.clone(), number), target)));
             }
             if reset.topics.is_none() {
-                let positions = group.ok_or_else(|| no_group(id))?.positions.iter();
+                let group = group.ok_or_else(|| no_group(id))?;
+                let positions = group.positions.iter().filter(|at| !group.repartition_topics.contains(&*at.topic));
                 plan.extend(positions.map(|at| ((at.topic.to_string(), at.partition.partition), target)));
             }
         }

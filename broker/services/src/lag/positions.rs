@@ -1,11 +1,11 @@
 //! The position of a group in each of its partitions, and the lag that follows from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
+use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, StreamsGroupDescribeRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_client::core::assignor::protocol::read_assignment;
 use millrace_host::group_offsets;
@@ -17,13 +17,16 @@ use super::coordinators::read;
 use super::leaders::{self, FirstUnread};
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::streams::{self, STREAMS};
 
 /// A group as its coordinator knows it.
 pub(crate) struct Group {
     pub(crate) described: DescribedGroup,
-    /// The partitions with a commit or an owner, by topic and number. Topics that the caller may not describe are left
-    /// out.
+    /// The partitions with a commit or an owner, and the inputs of a streams group, by topic and number. Topics that
+    /// the caller may not describe are left out.
     pub(crate) positions: Vec<Position>,
+    /// See [`streams::repartition_topics`].
+    pub(crate) repartition_topics: BTreeSet<String>,
 }
 
 /// The position of a group in one partition.
@@ -119,15 +122,30 @@ pub(crate) async fn load(
     let described = read(caller, coordinator, &DescribeGroupsRequest::default().with_groups(ids.to_vec()), 5).await?;
     let request = group_offsets::fetch(ids.iter().map(|id| id.as_str()), None);
     let fetched = read(caller, coordinator, &request, 8).await?;
+    let of_streams = described.groups.iter().filter(|group| group.protocol_type.as_str() == STREAMS);
+    let request =
+        StreamsGroupDescribeRequest::default().with_group_ids(of_streams.map(|group| group.group_id.clone()).collect());
+    let topologies =
+        if request.group_ids.is_empty() { Vec::new() } else { read(caller, coordinator, &request, 0).await?.groups };
+    let topologies: BTreeMap<_, _> = topologies.iter().map(|group| (group.group_id.as_str(), group)).collect();
     let group = |(described, fetched): (DescribedGroup, OffsetFetchResponseGroup)| {
         ServiceError::check(described.error_code, None)?;
         ServiceError::check(fetched.error_code, None)?;
-        Ok(Group { positions: positions(caller, &described, &fetched), described })
+        // The coordinator withholds the topology from a caller who may not describe all of its topics.
+        let topology = topologies.get(described.group_id.as_str()).copied();
+        let inputs: Vec<&str> = topology.into_iter().flat_map(streams::input_topics).collect();
+        let repartition_topics = topology.map(streams::repartition_topics).unwrap_or_default();
+        Ok(Group { positions: positions(caller, &described, &fetched, &inputs), described, repartition_topics })
     };
     Ok(described.groups.into_iter().zip(fetched.groups).map(group).collect())
 }
 
-fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchResponseGroup) -> Vec<Position> {
+fn positions(
+    caller: &Caller,
+    described: &DescribedGroup,
+    fetched: &OffsetFetchResponseGroup,
+    inputs: &[&str],
+) -> Vec<Position> {
     let image = caller.node.directory.image();
     let blank = |name: &str, number: i32| {
         let topic = image.topic(name).filter(|topic| topic.assignment(number).is_some())?;
@@ -138,13 +156,16 @@ fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchR
         Some(((Arc::clone(&position.topic), number), position))
     };
     let mut positions = BTreeMap::new();
+    for name in inputs {
+        positions.extend((0..i32::MAX).map_while(|number| blank(name, number)));
+    }
     for commit in group_offsets::rows(fetched).filter(|row| row.offset >= 0) {
         let Some((key, position)) = blank(commit.topic, commit.partition) else { continue };
         let metadata = (!commit.metadata.is_empty()).then(|| commit.metadata.to_owned());
         positions.insert(key, Position { committed: Some(commit.offset), metadata, ..position });
     }
     // Other protocols, such as that of Kafka Connect, have assignments in formats of their own.
-    if !matches!(described.protocol_type.as_str(), "consumer" | "share" | "streams") {
+    if !matches!(described.protocol_type.as_str(), "consumer" | "share" | STREAMS) {
         return positions.into_values().collect();
     }
     for member in &described.members {

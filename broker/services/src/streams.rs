@@ -13,6 +13,8 @@ use utoipa::ToSchema;
 /// The protocol type and the group type of a streams group.
 pub const STREAMS: &str = "streams";
 
+const SEE_LOG: &str = "the application's log has the reason";
+
 /// The number of partitions of each of a group's [`topics`] that exists.
 pub type PartitionCounts = BTreeMap<String, i32>;
 
@@ -25,6 +27,12 @@ pub struct StreamsDetails {
     pub subtopologies: Vec<StreamsSubtopology>,
     /// The tasks of each member.
     pub members: Vec<StreamsMember>,
+    /// The existing partitions of the [`input_topics`].
+    #[serde(skip)]
+    pub input_partitions: Vec<TopicPartition>,
+    /// See [`repartition_topics`].
+    #[serde(skip)]
+    pub repartition_topics: BTreeSet<String>,
 }
 
 /// A part of a topology. It has one task for each partition of its widest input topic.
@@ -65,10 +73,14 @@ impl StreamsDetails {
             active_tasks: task_names(&member.assignment.active_tasks),
             standby_tasks: task_names(&member.assignment.standby_tasks),
         };
+        let partitions =
+            |topic| (0..counts.get(topic).copied().unwrap_or(0)).map(move |number| TopicPartition::new(topic, number));
         Self {
             not_ready_reason: (group.group_state.as_str() == "NotReady").then(|| not_ready_reason(group, counts)),
             subtopologies: parts(group).map(subtopology).collect(),
             members: group.members.iter().map(member).collect(),
+            input_partitions: input_topics(group).flat_map(partitions).collect(),
+            repartition_topics: repartition_topics(group),
         }
     }
 }
@@ -76,6 +88,17 @@ impl StreamsDetails {
 /// Returns the input topics and changelog topics of the group's topology.
 pub fn topics(group: &DescribedGroup) -> BTreeSet<&str> {
     parts(group).flat_map(|part| inputs(part).chain(names(&part.state_changelog_topics))).collect()
+}
+
+/// Returns the topics that the group's tasks read. They count for its lag even before it has tasks or commits.
+pub fn input_topics(group: &DescribedGroup) -> impl Iterator<Item = &str> {
+    parts(group).flat_map(inputs)
+}
+
+/// Returns the topics that the application both writes and reads. A reset leaves them out unless it names them, since
+/// a replay of the sources writes their records again.
+pub fn repartition_topics(group: &DescribedGroup) -> BTreeSet<String> {
+    parts(group).flat_map(|part| names(&part.repartition_source_topics)).map(str::to_owned).collect()
 }
 
 /// Returns the partitions that the active tasks of `member` read. A narrow topic has none for the higher tasks.
@@ -118,9 +141,9 @@ fn not_ready_reason(group: &DescribedGroup, counts: &PartitionCounts) -> String 
         reasons.extend(uneven_inputs(part, counts));
     }
     if !missing_internal.is_empty() {
-        reasons.push(format!("internal topics are not created yet: {}", missing_internal.join(", ")));
+        reasons.push(format!("internal topics are missing: {} ({SEE_LOG})", missing_internal.join(", ")));
     }
-    if reasons.is_empty() { "the application's log has the reason".to_owned() } else { reasons.join("; ") }
+    if reasons.is_empty() { SEE_LOG.to_owned() } else { reasons.join("; ") }
 }
 
 /// Names the inputs of `part` if their widths differ. The response does not say whether the application joins them.
@@ -188,10 +211,10 @@ mod tests {
         let uneven = "topics that are joined need the same number of partitions, but a has 1, b has 2";
         for (widths, reason) in [
             ([2, 0, 0, 0], "source topics are missing: b".to_owned()),
-            ([2, 2, 0, 0], "internal topics are not created yet: log, re".to_owned()),
+            ([2, 2, 0, 0], format!("internal topics are missing: log, re ({SEE_LOG})")),
             ([2, 2, 3, 0], "the internal topic re has 3 partition(s), but needs 2".to_owned()),
             ([1, 4, 2, 2], "the internal topic log has 2 partition(s), but needs 4".to_owned()),
-            ([1, 2, 0, 0], format!("{uneven}; internal topics are not created yet: log, re")),
+            ([1, 2, 0, 0], format!("{uneven}; internal topics are missing: log, re ({SEE_LOG})")),
             ([2, 2, 2, 2], "the application's log has the reason".to_owned()),
         ] {
             assert_eq!(StreamsDetails::new(&group("NotReady"), &counts(widths)).not_ready_reason, Some(reason));
