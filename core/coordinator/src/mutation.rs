@@ -16,6 +16,18 @@ pub enum Mutation {
     CommitByFormerOwner,
     /// Groups A7: a second process takes over the instance id of a static member that has not left.
     ReplaceLiveStaticMember,
+    /// Streams A11: a member gets an active task that another member has not given up yet.
+    GiveUnreleasedTask,
+    /// Streams A12: a member gets a task that another thread of its process has not given up yet.
+    TwoCopiesInProcess,
+    /// Streams A13: a commit with an earlier epoch is refused, although the member has kept the task.
+    CommitOnlyInOwnEpoch,
+    /// Streams A13: a member may commit with an earlier epoch for a task that it has lost, or had not got yet.
+    IgnoreTaskEpoch,
+    /// Streams A14: a new coordinator shows a running group as not ready.
+    ForgetValidation,
+    /// Streams A16: a classic group with members becomes a streams group.
+    ConvertGroupWithMembers,
     /// A new topic gets the offsets of an earlier one of its name, whose deletion the coordinator has missed.
     KeepOffsetsOfReplacedTopic,
     /// A coordinator whose metadata still has a deleted topic deletes the offsets of its successor.

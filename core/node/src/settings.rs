@@ -3,11 +3,14 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
+use millrace_coordinator::{
+    Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings, StreamsSettings,
+};
 use millrace_metadata::Image;
 use millrace_metadata::config::*;
 use millrace_types::{BrokerId, Incarnation};
 
+use crate::fidelity::TRANSACTION_CHECK_MS;
 use crate::login::Logins;
 
 /// The configuration and the environment of a broker, as its cores need them.
@@ -71,6 +74,8 @@ pub struct Settings {
     pub group: GroupSettings,
     /// Settings of groups that use the consumer protocol (`group.consumer.*`).
     pub consumer_group: ConsumerConfig,
+    /// The settings of streams groups (`group.streams.*`).
+    pub streams_group: StreamsSettings,
     /// Settings of share groups (`group.share.*`).
     pub share_group: ShareSettings,
     /// The maximum number of share sessions (`group.share.max.share.sessions`).
@@ -83,6 +88,10 @@ pub struct Settings {
     pub offsets: OffsetsSettings,
     /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
     pub transaction_max_timeout: Duration,
+    /// The interval of the checks for transactions that have timed out; `None` if each has its own timer.
+    pub(crate) transaction_timeout_check: Option<Duration>,
+    /// How the broker treats its differences from Kafka.
+    pub(crate) fidelity: Fidelity,
     /// Whether the broker has started without metadata, and so without the cluster's safety switches.
     pub began_empty: bool,
     /// Settings of SASL logins, for each listener.
@@ -155,6 +164,22 @@ fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
             "disabled" => Migration::Disabled,
             _ => Migration::Bidirectional,
         },
+        shortens_heartbeats: !config.fidelity().removes(Difference::ConsumerRebalance),
+    }
+}
+
+fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
+    let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
+    StreamsSettings {
+        timing: ConsumerTiming {
+            session_timeout: millis(GROUP_STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval: millis(GROUP_STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval: millis(GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS),
+        },
+        initial_delay: millis(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+        standbys: usize::try_from(config.get(GROUP_STREAMS_NUM_STANDBY_REPLICAS)).unwrap_or(0),
+        max_size: usize::try_from(config.get(GROUP_STREAMS_MAX_SIZE)).unwrap_or(0),
+        shortens_heartbeats: !config.fidelity().removes(Difference::StreamsRebalance),
     }
 }
 
@@ -182,6 +207,11 @@ impl Settings {
     #[must_use]
     pub fn advertises_localhost(&self) -> bool {
         self.budget.get(ADVERTISED_LOCALHOST)
+    }
+
+    /// Whether members may use the group protocol `name` (`group.coordinator.rebalance.protocols`).
+    pub(crate) fn serves_group_protocol(&self, name: &str) -> bool {
+        self.budget.get(GROUP_COORDINATOR_REBALANCE_PROTOCOLS).iter().any(|one| one.eq_ignore_ascii_case(name))
     }
 
     /// The settings of a broker whose process started with `config`.
@@ -225,6 +255,7 @@ impl Settings {
                 max_size: size(GROUP_MAX_SIZE),
             },
             consumer_group: consumer_config(config),
+            streams_group: streams_settings(config),
             share_group: share_settings(config),
             max_share_sessions: size(GROUP_SHARE_MAX_SHARE_SESSIONS),
             is_max_share_sessions_set: config.configured(GROUP_SHARE_MAX_SHARE_SESSIONS).is_some(),
@@ -236,6 +267,11 @@ impl Settings {
                 commit_timeout: millis(OFFSETS_COMMIT_TIMEOUT_MS),
             },
             transaction_max_timeout: millis(TRANSACTION_MAX_TIMEOUT_MS),
+            transaction_timeout_check: config
+                .fidelity()
+                .removes(Difference::TransactionTimeout)
+                .then_some(Duration::from_millis(TRANSACTION_CHECK_MS.into())),
+            fidelity: config.fidelity().clone(),
             began_empty: false,
             logins: Logins::new(config),
             limits: Limits {

@@ -255,6 +255,8 @@ pub enum ErrorCode {
     InvalidRegularExpression = 128,
     /// The client must bootstrap again.
     RebootstrapRequired = 129,
+    /// The topology of a streams group is invalid.
+    StreamsInvalidTopology = 130,
     /// The broker has no room for another share session.
     ShareSessionLimitReached = 133,
 }
@@ -338,7 +340,7 @@ const CODES: &[(i16, ErrorCode, &str)] = &[
     (77, ErrorCode::StaleBrokerEpoch, "The broker epoch is stale."),
     (78, ErrorCode::OffsetNotAvailable, "The high watermark has not caught up after an election."),
     (79, ErrorCode::MemberIdRequired, "The member must join again with the member id in the response."),
-    (80, ErrorCode::PreferredLeaderNotAvailable, "The preferred leader is not available."),
+    (80, ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."),
     (81, ErrorCode::GroupMaxSizeReached, "The group has its maximum number of members."),
     (82, ErrorCode::FencedInstanceId, "Another member joined with the same group instance id."),
     (83, ErrorCode::EligibleLeadersNotAvailable, "No eligible leader is available."),
@@ -388,6 +390,7 @@ const CODES: &[(i16, ErrorCode, &str)] = &[
     (127, ErrorCode::VoterNotFound, "The voter is not part of the voter set."),
     (128, ErrorCode::InvalidRegularExpression, "The regular expression is invalid."),
     (129, ErrorCode::RebootstrapRequired, "The client must bootstrap again."),
+    (130, ErrorCode::StreamsInvalidTopology, "The topology is invalid."),
     (133, ErrorCode::ShareSessionLimitReached, "The broker has no room for another share session."),
 ];
 

@@ -8,19 +8,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::{CONSUMER, ConsumerGroup, may_describe_classic, millis};
+use super::{CONSUMER, ConsumerGroup, may_describe_classic};
 use crate::catalog::Catalog;
 use crate::config::Migration;
+use crate::current::Progress;
+use crate::incremental::millis;
 use crate::member_id::MemberIds;
 use crate::record::{
-    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Progress,
-    Subscription, by_topic, encode_assignment,
+    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, NamedPartitions, Partitions, Subscription,
+    by_topic, encode_assignment_for,
 };
 use crate::request::{Heartbeat, JoinGroup, JoinProtocol, LeavingMember, SyncGroup};
 use crate::response::{JoinedGroup, LeftMember, SyncedGroup};
 use crate::work::GroupContext;
 
-/// The member id and the error for the response to a refused `JoinGroup`.
+/// The member id and the error for the response to a refused `JoinGroup`. Only `MEMBER_ID_REQUIRED` has an id.
 type RefusedJoin = (Arc<str>, ErrorCode);
 
 impl ConsumerGroup {
@@ -32,15 +34,17 @@ impl ConsumerGroup {
         protocols: Vec<JoinProtocol>,
         work: &mut GroupContext<'_>,
     ) -> Result<JoinedGroup, RefusedJoin> {
-        let refuse = |error| (request.member_id.clone(), error);
+        let refuse = |error| (Arc::<str>::from(""), error);
         let first = if self.accepts(request, work) { protocols.first() } else { None };
-        let decoded =
-            first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
-        let (protocol, subscription) = decoded.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
+        let first = first.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
+        let protocol = first.name.clone();
+        // As in Kafka, a request for a member id needs no valid subscription.
+        let (id, predecessor) = self.classic_identity(ids, request)?;
+        let subscription =
+            ClassicSubscription::decode(&first.metadata).map_err(|_| refuse(ErrorCode::InconsistentGroupProtocol))?;
         if !may_describe_classic(request.principal.as_ref(), &request.client_host, work.catalog, &subscription.topics) {
             return Err(refuse(ErrorCode::TopicAuthorizationFailed));
         }
-        let (id, predecessor) = self.classic_identity(ids, request)?;
         let owned = resolve(&subscription.owned, work.catalog);
         let member = ConsumerMember {
             instance_id: request.instance_id.clone(),
@@ -100,7 +104,7 @@ impl ConsumerGroup {
             (Some(instance_id), true) => Ok((ids.draw(instance_id), self.statics.get(instance_id).cloned())),
             (Some(instance_id), false) => match self.find(&id, Some(instance_id)) {
                 Ok(_) => Ok((id.clone(), Some(id))),
-                Err(error) => Err((id, error)),
+                Err(error) => Err(("".into(), error)),
             },
             // The new id is not remembered, because this kind of group accepts any id from a joining member.
             (None, true) if request.requires_known_member_id => {
@@ -125,10 +129,15 @@ impl ConsumerGroup {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let assignment = classic_assignment(current.assigned.keys(), work.catalog);
+        // The assignment is outdated, so the member joins again at once. Its timeout keeps running meanwhile.
+        if current.epoch < self.target_epoch.epoch && current.progress != Progress::Revoking {
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        let subscription = classic.protocols.first().map(|first| first.metadata.clone()).unwrap_or_default();
+        let assignment = classic_assignment(current.assigned.keys(), &subscription, work.catalog);
         // A member that must give up partitions keeps its timeout, until it joins again without them.
         if current.progress != Progress::Revoking {
-            self.rebalances.cancel(id);
+            self.deadlines.rebalances.cancel(id);
         }
         self.restart_session(id, work);
         Ok(SyncedGroup { error: ErrorCode::None, protocol_type: Some(CONSUMER.into()), protocol, assignment })
@@ -149,7 +158,7 @@ impl ConsumerGroup {
         if !is_behind && !self.has_free_partitions(id) {
             return Ok(());
         }
-        if !self.rebalances.contains(id) {
+        if !self.deadlines.rebalances.contains(id) {
             self.start_rebalance_timeout(id, work);
         }
         Err(ErrorCode::RebalanceInProgress)
@@ -201,11 +210,13 @@ pub(super) fn resolve(topics: &NamedPartitions, catalog: &dyn Catalog) -> Partit
     partitions
 }
 
-/// Encodes sorted partitions as the assignment of a classic member, without those of deleted topics.
+/// Encodes sorted partitions as the assignment of a classic member, without those of deleted topics. The assignment
+/// has the version of `subscription`.
 pub(super) fn classic_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    subscription: &[u8],
     catalog: &dyn Catalog,
 ) -> Bytes {
     let named = by_topic(partitions).into_iter().filter_map(|(id, numbers)| Some((catalog.public_name(id)?, numbers)));
-    encode_assignment(&named.collect())
+    encode_assignment_for(&named.collect(), subscription)
 }

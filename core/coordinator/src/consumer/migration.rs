@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::classic::{classic_assignment, resolve};
 use super::{Change, ConsumerGroup};
 use crate::catalog::Catalog;
+use crate::current::Progress;
 use crate::record::{
-    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, EpochValue, MemberValue, Partitions, Progress,
+    ClassicSettings, ClassicSubscription, ConsumerMember, CurrentValue, EpochValue, MemberValue, Partitions,
     Subscription, decode_assignment,
 };
 use crate::request::JoinProtocol;
@@ -80,8 +81,8 @@ impl ConsumerGroup {
         let mut group = Self::new(id);
         changes.into_iter().for_each(|change| group.write(change, work));
         group.loaded(work);
-        // The members' rebalance may have been interrupted, so their assignment cannot be trusted to be complete.
-        group.raise_epoch(work);
+        // The members' rebalance may have been interrupted, so the group needs a new assignment. Its epoch has no hash
+        // of the topics yet, so the next heartbeat raises it.
         group
     }
 
@@ -97,6 +98,7 @@ impl ConsumerGroup {
         for (id, member) in &self.members {
             let classic = member.classic.as_ref()?;
             let owned: Partitions = self.current.get(id)?.owned().copied().collect();
+            let subscription = &classic.protocols.iter().find(|offered| offered.name == protocol)?.metadata;
             let value = MemberValue {
                 member_id: id.clone(),
                 instance_id: member.instance_id.clone(),
@@ -104,8 +106,8 @@ impl ConsumerGroup {
                 client_host: member.client_host.clone(),
                 rebalance_timeout_ms: member.rebalance_timeout_ms,
                 session_timeout_ms: classic.session_timeout_ms,
-                subscription: classic.protocols.iter().find(|offered| offered.name == protocol)?.metadata.clone(),
-                assignment: classic_assignment(&owned, catalog),
+                subscription: subscription.clone(),
+                assignment: classic_assignment(&owned, subscription, catalog),
             };
             members.push((value, classic.protocols.clone()));
         }

@@ -4,6 +4,7 @@
 //! - `join`, `sync`, `leave`, `heartbeat`, `commit` and `offsets` answer requests.
 //! - `durable` writes and reads the group's records.
 //! - `convert` switches between the classic protocol and the consumer protocol (KIP-848).
+//! - `streams` switches between the classic protocol and that of streams groups (KIP-1071).
 
 mod commit;
 mod convert;
@@ -20,6 +21,7 @@ mod offsets;
 mod rebalance;
 mod replaced;
 mod staged;
+mod streams;
 mod sync;
 mod view;
 
@@ -41,6 +43,7 @@ use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::memory::Charges;
 use crate::record::OffsetValue;
 use crate::state::GroupState;
+use crate::streams_group::StreamsGroup;
 
 /// A consumer group.
 ///
@@ -71,6 +74,8 @@ pub(crate) struct Group {
     awaiting_join: usize,
     /// The initial delay in which a previously empty group waits for more members. Set only in PreparingRebalance.
     initial: Option<InitialDelay>,
+    /// Whether the last rebalance has removed a member that had not joined again in time.
+    has_removed_late_member: bool,
     offsets: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     staged: staged::StagedOffsets,
     /// The value of the group's latest metadata record, if it has one.
@@ -78,8 +83,13 @@ pub(crate) struct Group {
     /// Set while the group uses the consumer protocol. The fields of the classic protocol are then those of an empty
     /// group without a metadata record.
     consumer: Option<Box<ConsumerGroup>>,
+    /// Set while the group is a streams group. The classic fields are then empty too, and `consumer` is `None`.
+    streams: Option<Box<StreamsGroup>>,
     /// Whether the members were restored from a record that was written before their rebalance.
     is_unassigned: bool,
+    /// Whether this coordinator has served a commit. As in Kafka, the group then outlasts its last offset, until it is
+    /// deleted or the next scan for expired offsets finds it.
+    has_served_commit: bool,
     usage: Usage,
     /// `None` while the shard changes the group.
     pub(crate) charges: Option<Charges>,
@@ -113,11 +123,14 @@ impl Group {
             supported: BTreeMap::new(),
             awaiting_join: 0,
             initial: None,
+            has_removed_late_member: false,
             offsets: BTreeMap::new(),
             staged: BTreeMap::new(),
             persisted: None,
             consumer: None,
+            streams: None,
             is_unassigned: false,
+            has_served_commit: false,
             usage: Usage::default(),
             charges: None,
         }
@@ -130,16 +143,19 @@ impl Group {
     pub(crate) fn usage(&self) -> Usage {
         let mut usage = self.usage;
         usage.change(Usage::default(), self.consumer().map(ConsumerGroup::usage).unwrap_or_default());
+        usage.change(Usage::default(), self.streams().map(StreamsGroup::usage).unwrap_or_default());
         usage
     }
 
     /// Whether the group holds no state, so that it can be removed without any client noticing.
     pub(crate) fn is_unused(&self) -> bool {
         self.state == GroupState::Empty
+            && !self.has_served_commit
             && self.pending.is_empty()
             && self.offsets.is_empty()
             && self.staged.is_empty()
             && self.persisted.is_none()
             && !self.consumer().is_some_and(ConsumerGroup::is_stored)
+            && !self.streams().is_some_and(StreamsGroup::is_stored)
     }
 }

@@ -8,9 +8,9 @@
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
 //! key 10, 11, 1000, 1001, 1003  share groups (KIP-932)               see `share/record.rs`
+//! key 17, 19..23  streams groups (KIP-1071)                          see `streams_group/record.rs`
 //! key 1002  topic: string                                            see `shard/topic_ids.rs`
 //! key 1004  the import floor                                         see `shard/import.rs`
-//! others    streams groups                                           skipped
 //! ```
 //!
 //! Key types 1 and 2 are written with values of version 3. An offset with its own expiry time is written as version 1,
@@ -33,17 +33,16 @@ mod subscription;
 mod tests;
 mod writer;
 
-pub(crate) use assignment::{
-    CurrentValue, OwnedPartitions, Partitions, Progress, by_topic, decode_target, encode_target, group_by_topic,
-};
+pub(crate) use assignment::{CurrentValue, Partitions, by_topic, decode_target, encode_target, group_by_topic};
 pub(crate) use consumer_key::ConsumerKey;
 pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};
 pub(crate) use embedded::{
-    ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_subscription,
+    ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_assignment_for,
+    encode_subscription,
 };
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;
-pub(crate) use key::{group_key, offset_key};
+pub(crate) use key::{RecordKey, group_key, offset_key};
 pub use offset::{OffsetMark, OffsetValue};
 pub(crate) use reader::Reader;
 pub use subscription::visit_topics;

@@ -82,13 +82,13 @@ keys! {
         "The most unanswered requests of one connection. Further ones are read when an answer was sent.");
     CONNECTIONS_MAX_IDLE_MS: i64 = key("connections.max.idle.ms", long(-1, 600_000),
         "How long a connection may be idle before it is closed; -1 for no limit.").unit(Unit::Millis);
-    DEFAULT_REPLICATION_FACTOR: i64 = dynamic("default.replication.factor", short(1, 1),
+    DEFAULT_REPLICATION_FACTOR: i64 = dynamic("default.replication.factor", Kind::Int(range(1, 1, SHORT)),
         "Replicas of a topic that is created automatically or without a replication factor. In a new cluster, the default is the number of brokers, up to 3.");
     DELETE_TOPIC_ENABLE: bool = dynamic("delete.topic.enable", Kind::Boolean(true), "Whether topics can be deleted.");
     FETCH_MAX_BYTES: i64 = key("fetch.max.bytes", int(1024, 57_671_680),
         "The most bytes of records in the answer to one Fetch request. A single larger batch is still sent.")
         .unit(Unit::Bytes);
-    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = key("group.consumer.assignment.interval.ms", int(0, 1_000),
+    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = dynamic("group.consumer.assignment.interval.ms", int(0, 1_000),
         "The shortest time between two assignments of a group with the consumer protocol.").unit(Unit::Millis);
     GROUP_CONSUMER_ASSIGNORS: Vec<String> = key("group.consumer.assignors",
         Kind::List("uniform,range", Valid::OneOf(&["uniform", "range"])),
@@ -114,6 +114,9 @@ keys! {
         "The lowest consumer.session.timeout.ms that a group may be given.").unit(Unit::Millis);
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: i64 = key("group.consumer.session.timeout.ms", int(1, 45_000),
         "The time without a heartbeat after which a member with the consumer protocol is removed.").unit(Unit::Millis);
+    GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String> = key("group.coordinator.rebalance.protocols",
+        Kind::List("classic,consumer,streams", Valid::Any),
+        "The group protocols that members may use on this broker. Without 'consumer' or 'streams', their heartbeats get UNSUPPORTED_VERSION. Classic and share groups are always served.");
     GROUP_INITIAL_REBALANCE_DELAY_MS: i64 = key("group.initial.rebalance.delay.ms", int(0, 3_000),
         "How long the first rebalance of a group waits for more members.").unit(Unit::Millis);
     GROUP_MAX_SESSION_TIMEOUT_MS: i64 = key("group.max.session.timeout.ms", int(1, 1_800_000),
@@ -165,6 +168,32 @@ keys! {
     GROUP_STATE_TOTAL_BYTES: Option<i64> = key("group.state.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
         "Memory for the groups that the broker coordinates: up to an eighth for configurations, and the rest in halves \
          for offsets and for members. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
+    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = dynamic("group.streams.assignment.interval.ms", int(0, 1_000),
+        "The shortest time between two assignments of a streams group.").unit(Unit::Millis);
+    GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.heartbeat.interval.ms", int(1, 5_000),
+        "The time between heartbeats in a streams group. It is shorter during a rebalance.").unit(Unit::Millis);
+    GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS: i64 = key("group.streams.initial.rebalance.delay.ms", int(0, 3_000),
+        "How long the first assignment of a streams group waits for more members.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.max.assignment.interval.ms", int(0, 15_000),
+        "The highest streams.assignment.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.max.heartbeat.interval.ms", int(1, 15_000),
+        "The highest streams.heartbeat.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: i64 = key("group.streams.max.session.timeout.ms", int(1, 60_000),
+        "The highest streams.session.timeout.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MAX_SIZE: i64 = key("group.streams.max.size", int(1, INT),
+        "The most members of one streams group.");
+    GROUP_STREAMS_MAX_STANDBY_REPLICAS: i64 = key("group.streams.max.standby.replicas", int(0, 2),
+        "The highest streams.num.standby.replicas that a group may be given.");
+    GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS: i64 = key("group.streams.min.assignment.interval.ms", int(0, 0),
+        "The lowest streams.assignment.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS: i64 = key("group.streams.min.heartbeat.interval.ms", int(1, 5_000),
+        "The lowest streams.heartbeat.interval.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: i64 = key("group.streams.min.session.timeout.ms", int(1, 45_000),
+        "The lowest streams.session.timeout.ms that a group may be given.").unit(Unit::Millis);
+    GROUP_STREAMS_NUM_STANDBY_REPLICAS: i64 = key("group.streams.num.standby.replicas", int(0, 0),
+        "The number of standby copies of each task with state in a streams group.");
+    GROUP_STREAMS_SESSION_TIMEOUT_MS: i64 = key("group.streams.session.timeout.ms", int(1, 45_000),
+        "The time without a heartbeat after which a member of a streams group is removed.").unit(Unit::Millis);
     INITIAL_TOPICS: Option<String> = key("initial.topics", Kind::Text(None, Valid::Any),
         "Topics that each start creates if they are missing, before the broker is ready: NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY between commas, as in orders:4,prices:2:1:compact. Only the name is required. An existing topic is never changed.");
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 = key("leader.imbalance.check.interval.seconds",
@@ -178,7 +207,7 @@ keys! {
     LISTENERS: Vec<String> = key("listeners", Kind::List("PLAINTEXT://127.0.0.1:9092", Valid::Any),
         "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since it has no authentication.")
         .decided_at_start();
-    LOG_CLEANER_BACKOFF_MS: i64 = key("log.cleaner.backoff.ms", long(0, 15_000),
+    LOG_CLEANER_BACKOFF_MS: i64 = dynamic("log.cleaner.backoff.ms", long(0, 15_000),
         "Interval at which each compacted log checks whether a pass is due.").unit(Unit::Millis);
     LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64 = key("log.cleaner.dedupe.buffer.size", long(1024, 134_217_728),
         "Maximum memory for the keys of compaction, for all logs together. A key takes 30 bytes. A log with more new keys is compacted in several passes. A small memory.budget.bytes lowers the default.")

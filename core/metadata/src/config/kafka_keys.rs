@@ -9,7 +9,7 @@ const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `pe
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
-const GROUPS: &str = "classic, consumer and share groups are always served, and no other kind";
+const GROUPS: &str = "a group coordinator has fixed threads and buffers";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
@@ -52,9 +52,10 @@ const REASONS: &[(&str, &str)] = &[
     ("follower.fetch.last.tiered.offset.enable", "an empty follower of a tiered topic always begins at the tail"),
     ("group.consumer.", GROUPS),
     ("group.coordinator.", GROUPS),
-    ("group.share.enable", GROUPS),
+    ("group.share.enable", "share groups are always served"),
     ("group.share.", "a share group has one assignor, and is assigned as soon as it changes"),
-    ("group.streams.", GROUPS),
+    ("group.streams.topology.description.plugin.class", CLASSES),
+    ("group.streams.", "a streams group has one assignor, which ignores client tags and assigns no warm-up tasks"),
     ("host.name", REMOVED),
     ("initial.broker.registration.timeout.ms", CONTROLLER),
     ("inter.broker.listener.name", CLUSTER),
@@ -70,7 +71,9 @@ const REASONS: &[(&str, &str)] = &[
     ("log.message.downconversion.enable", REMOVED),
     ("log.message.format.version", REMOVED),
     ("log.message.timestamp.difference.max.ms", REMOVED),
+    ("log.remote.copy.lag.", "a segment is copied as soon as it is sealed"),
     ("max.connections.per.ip.overrides", "max.connections.per.ip applies to every address"),
+    ("max.decompressed.message.bytes", "single records have no limit; message.max.bytes limits the compressed batch"),
     ("metadata.", "the metadata are in the data directory and are maintained automatically"),
     ("metric.reporters", METRICS),
     ("metrics.", METRICS),
@@ -149,7 +152,7 @@ mod tests {
     use super::*;
     use crate::config::broker_key;
 
-    /// Every key of a broker of Kafka 4.3, as its DescribeConfigs lists them.
+    /// Every key of a broker of Kafka 4.4, as its DescribeConfigs lists them.
     const KEYS: &str = include_str!("kafka_keys.txt");
 
     #[test]

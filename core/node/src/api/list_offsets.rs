@@ -44,8 +44,6 @@ const EARLIEST_LOCAL_FROM: i16 = 8;
 const LATEST_TIERED_FROM: i16 = 9;
 /// First version that knows [`EARLIEST_PENDING_UPLOAD`] (KIP-1023).
 const PENDING_UPLOAD_FROM: i16 = 11;
-/// The codec's last version. The next one has the same fields.
-pub(super) const CODEC_MAX: i16 = 10;
 /// First version with leader epochs (KIP-320).
 const EPOCH_FROM: i16 = 4;
 /// First version that knows `OFFSET_NOT_AVAILABLE` (KIP-207).
@@ -66,7 +64,7 @@ pub(super) const DEFAULT_TIMEOUT_MS: i32 = 30_000;
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version.min(CODEC_MAX))?;
+    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
     if let Some(step) = apps::handle_list_offsets(cx, &request) {
         return step;
     }
@@ -79,7 +77,6 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if size >= LARGE_RESPONSE_ITEMS
         && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL))
     {
-        cx.version = cx.version.min(CODEC_MAX);
         return cx.answer(
             API.key,
             size,
@@ -191,9 +188,8 @@ impl PendingListOffsets {
         image: &Image,
         response_index: ResponseIndex,
     ) -> Option<Result<Lookup, ErrorCode>> {
-        let committed_only = self.request.isolation_level == READ_COMMITTED;
         let topic = self.request.topics.get(response_index.0)?;
-        Some(find(cx, image, &topic.name, topic.partitions.get(response_index.1)?, committed_only))
+        Some(find(cx, image, &topic.name, topic.partitions.get(response_index.1)?, &self.request))
     }
 
     /// Looks up the offset of one partition. `rounds` counts the page-cache reads already done for it.
@@ -256,7 +252,7 @@ impl PendingListOffsets {
     }
 
     fn reply(&self, cx: &Context<'_>) -> Result<Step, WireError> {
-        wire::encode_body(&self.response, cx.version.min(CODEC_MAX)).map(Step::Reply)
+        wire::encode_body(&self.response, cx.version).map(Step::Reply)
     }
 
     /// Looks up the partition whose batches are loaded, and then those that have waited for their turn.
@@ -327,14 +323,20 @@ fn find(
     image: &Image,
     topic: &str,
     wanted: &ListOffsetsPartition,
-    committed_only: bool,
+    request: &ListOffsetsRequest,
 ) -> Result<Lookup, ErrorCode> {
     let topic = lookup::topic_by_name(image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
-    let epoch = lookup::led(&view, wanted.current_leader_epoch)?;
+    let asks_follower = request.replica_id.0 == lookup::DEBUGGING_REPLICA && view.leader_epoch().is_none();
+    let epoch = if asks_follower {
+        lookup::known(&view, wanted.current_leader_epoch).map(|()| view.epoch())?
+    } else {
+        lookup::led(&view, wanted.current_leader_epoch)?
+    };
+    let committed_only = request.isolation_level == READ_COMMITTED;
     let log = &view.log;
     // The replica sets this flag after it has moved the offsets, so it is read before them.
-    let reports_latest = view.reports_latest();
+    let reports_latest = asks_follower || view.reports_latest();
     let latest = if committed_only { log.known_last_stable_offset() } else { Some(log.high_watermark()) };
     let end = latest.unwrap_or_else(|| log.log_start());
     let hidden = view.hides(end);

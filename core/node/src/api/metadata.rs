@@ -10,21 +10,23 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::leaders::LeaderQuery;
-use millrace_metadata::Topic;
+use millrace_metadata::config::Difference;
+use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
 use self::auto_create::PendingCreation;
-use self::response::{Item, Options};
+use self::response::{Item, Listing, Options};
 use super::access::Resource;
 use super::answer::LARGE_RESPONSE_ITEMS;
 use super::elections::{self, NeededLeaders};
 use super::groups::distinct;
 use super::{Api, Context, Step, referral};
+use crate::fidelity;
 use crate::wire::{self, WireError};
 
-/// The API `Metadata`.
-pub(super) const API: Api = Api { key: ApiKey::Metadata, min: 0, advertised_min: 0, max: 12, handle };
+/// The API `Metadata`. Version 13 adds an error code for the whole response, which Kafka's brokers never set either.
+pub(super) const API: Api = Api { key: ApiKey::Metadata, min: 0, advertised_min: 0, max: 13, handle };
 
 /// The first version in which a request can identify a topic by its id (KIP-516).
 const BY_ID: i16 = 12;
@@ -58,12 +60,13 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let options = Options {
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
-        all_brokers: referral::manages_brokers(cx),
+        brokers: Listing::for_client(cx),
     };
     // An empty list means all topics in version 0. In later versions, null means all topics, and an empty list means
     // none.
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let Some(topics) = topics else {
+        fidelity::warn(cx.fidelity(), Difference::InternalTopics, CONSUMER_OFFSETS);
         return response::answer(cx, None, options);
     };
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());

@@ -23,14 +23,20 @@ use crate::event::ReplicaEffect;
 
 /// The shortest time between two checks for old files and idle producers.
 const MIN_CHECK: Duration = Duration::from_millis(100);
+/// The shortest delay of a check for idle producers. An open transaction keeps its producer through many checks.
+const MIN_EXPIRY_CHECK: Duration = Duration::from_secs(1);
 /// The longest time between two checks of retention and compaction on a full disk.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(1);
+/// Kafka's delay before its first check of retention (`log.initial.task.delay.ms`).
+const INITIAL_DELAY: Duration = Duration::from_secs(30);
 
 /// The schedule of the checks for expired records, files and producers.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// `log.retention.check.interval.ms`.
     interval: Duration,
+    /// Whether all logs of the broker check retention at the same moments.
+    is_aligned: bool,
     /// When the next check for expired records, files or producers is due.
     next_check: Instant,
     /// When records are next checked against the retention limits. This happens once per `interval`, even if
@@ -39,24 +45,38 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    pub(super) const fn new(interval: Duration) -> Self {
-        Self { interval, next_check: Instant::NEVER, next_retention: Instant::NEVER }
+    pub(super) const fn new(interval: Duration, is_aligned: bool) -> Self {
+        Self { interval, is_aligned, next_check: Instant::NEVER, next_retention: Instant::NEVER }
     }
 
     /// Schedules the first retention check.
     pub(super) fn start(&mut self, now: Now, partition: TopicPartition) {
-        self.next_retention = now.instant.after(self.first_check(partition));
+        self.next_retention = self.next_after(now, self.first_check(partition));
         self.next_check = self.next_retention;
+    }
+
+    /// The time of the next retention check, normally after `delay`. Aligned checks ignore it: they come at
+    /// `INITIAL_DELAY + n * interval` on the broker's clock.
+    fn next_after(&self, now: Now, delay: Duration) -> Instant {
+        if !self.is_aligned {
+            return now.instant.after(delay);
+        }
+        let first = Instant::ZERO.after(INITIAL_DELAY);
+        if now.instant < first {
+            return first;
+        }
+        let into_interval = now.instant.since(first).as_micros() % self.interval.as_micros().max(1);
+        let into_interval = Duration::from_micros(u64::try_from(into_interval).unwrap_or(0));
+        now.instant.after(self.interval.saturating_sub(into_interval))
     }
 
     /// The delay before the first retention check. Like Kafka, the broker does not check right at startup. The delay
     /// differs between partitions, so that they do not all check together.
     fn first_check(&self, partition: TopicPartition) -> Duration {
-        const AT_LEAST: Duration = Duration::from_secs(30);
         const PARTS: u128 = 1024;
         let part = partition.topic.0.as_u128().wrapping_add(u128::from(partition.partition.unsigned_abs()));
         let part = u32::try_from(part % PARTS).unwrap_or(0);
-        self.interval.min(AT_LEAST) + self.interval / 1024 * part
+        self.interval.min(INITIAL_DELAY) + self.interval / 1024 * part
     }
 
     /// Runs the next check at once, since the files of dropped segments may be due for removal.
@@ -115,11 +135,16 @@ impl LogWriter {
     ) -> Option<Offset> {
         let retention = &mut self.retention;
         let sealed_end = self.log.sealed_end();
+        // The last check has planned only for the producers and the expiration of its time.
+        if self.log.producer_count() > 0 {
+            let expiration = Duration::from_millis(self.log.config().producer_expiration_ms.unsigned_abs());
+            retention.next_check = retention.next_check.min(now.instant.after(expiration.max(MIN_EXPIRY_CHECK)));
+        }
         if retention.next_check > now.instant {
             return None;
         }
         let due = if retention.next_retention <= now.instant {
-            retention.next_retention = now.instant.after(retention.interval);
+            retention.next_retention = retention.next_after(now, retention.interval);
             self.log.maintain(now, deletable.unwrap_or_else(|| self.log.log_start()))
         } else {
             self.log.tidy(now)

@@ -60,6 +60,18 @@ fn lost_responses_cost_no_rebalance() {
 }
 
 #[test]
+fn a_pattern_is_checked_after_the_member_and_its_epoch() {
+    let mut stage = revoking();
+    for (request, error) in [
+        (plain("three", 3), ErrorCode::UnknownMemberId),
+        (plain("two", 9), ErrorCode::FencedMemberEpoch),
+        (plain("two", 3), ErrorCode::InvalidRegularExpression),
+    ] {
+        assert_eq!(stage.beat(ConsumerHeartbeat { pattern: Some("(".into()), ..request }), Err(error));
+    }
+}
+
+#[test]
 fn a_late_heartbeat_releases_no_partition() {
     let mut stage = revoking();
     let late = full("one", 3, &[0, 1]);
@@ -130,6 +142,13 @@ fn a_member_that_does_not_give_up_its_partitions_is_removed_even_after_a_failove
 }
 
 #[test]
+fn heartbeats_can_keep_their_interval() {
+    let mut stage = Stage::new(|config| config.consumer.shortens_heartbeats = false);
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(stage.beat(full("two", 0, &[])).unwrap().interval, Duration::from_secs(5), "it waits for partitions");
+}
+
+#[test]
 fn heartbeats_are_timed_for_the_next_change() {
     let mut stage = revoking();
     let interval = |stage: &mut Stage| stage.beat(plain("two", 3)).unwrap().interval.as_millis();
@@ -149,6 +168,24 @@ fn members_that_join_together_share_one_assignment() {
     assert_eq!(stage.describe().unwrap().state, ConsumerState::Assigning);
     stage.pass(1_000);
     assert_eq!(told(stage.beat(plain("two", 2))).0, 4);
+}
+
+#[test]
+fn only_a_member_that_drops_a_topic_skips_the_assignment_interval() {
+    let mut stage = Stage::new(|config| config.consumer.timing.assignment_interval = Duration::from_secs(1));
+    let to = |names: Vec<Arc<str>>| ConsumerHeartbeat { topics: Some(names), ..plain("one", 2) };
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(told(stage.beat(to(vec!["a".into(), "b".into()]))), (2, None));
+    assert_eq!(told(stage.beat(to(vec!["b".into()]))), (2, Some(vec![])));
+}
+
+#[test]
+fn a_new_member_without_topics_causes_no_rebalance() {
+    let mut stage = Stage::new(|_| {});
+    stage.beat(full("one", 0, &[])).unwrap();
+    assert_eq!(told(stage.beat(ConsumerHeartbeat { topics: Some(vec![]), ..full("two", 0, &[]) })), (2, Some(vec![])));
+    stage.restart();
+    assert_eq!(stage.describe().unwrap().state, ConsumerState::Stable);
 }
 
 #[test]
@@ -264,6 +301,17 @@ fn offsets_expire_a_retention_after_the_last_member_has_left_and_then_the_group(
     stage.pass(1_000);
     assert!(stage.shard.is_empty() && stage.shard.usage == Default::default());
     stage.restart();
+    assert!(stage.shard.is_empty());
+}
+
+#[test]
+fn a_group_that_never_had_members_outlasts_its_offsets_until_the_next_scan() {
+    let mut stage = Stage::new(|config| config.offsets_retention_check_interval = Duration::from_secs(1));
+    assert_eq!(stage.commit("", -1, 0), ErrorCode::None);
+    let topics = vec![TopicPartitions { name: "a".into(), partitions: vec![0] }];
+    stage.ask(GroupRequest::DeleteOffsets(DeleteOffsets { group: "g".into(), topics }));
+    assert_eq!((stage.shard.len(), stage.shard.offsets()), (1, 0));
+    stage.pass(1_000);
     assert!(stage.shard.is_empty());
 }
 

@@ -190,6 +190,42 @@ fn other_spellings_of_a_limit_pass_no_rule_and_wait_for_the_finalization() {
 }
 
 #[test]
+fn the_keys_of_kafka_4_4_take_no_value_that_needs_a_missing_feature_and_wait_for_the_finalization() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    for pair in ["max.decompressed.message.bytes=2147483639", "remote.copy.lag.bytes=1000", "remote.copy.lag.ms=0"] {
+        set(&mut cluster, "t", pair).unwrap();
+        assert!(set(&mut at_level(4, &[]), "t", pair).unwrap_err().contains("finalize"), "{pair}");
+    }
+    for pair in ["max.decompressed.message.bytes=1000", "remote.copy.lag.bytes=-2", "remote.copy.lag.ms=-1"] {
+        assert!(set(&mut cluster, "t", pair).unwrap_err().contains("Invalid value"), "{pair}");
+    }
+    for pair in [
+        "share.assignor.offload.enable=false",
+        "streams.acceptable.recovery.lag=0",
+        "streams.assignor.name=sticky",
+        "streams.assignor.offload.enable=false",
+        "streams.num.warmup.replicas=20",
+        "streams.rack.aware.assignment.tags=zone,rack",
+        "streams.task.offset.interval.ms=15000",
+    ] {
+        let resource = ConfigResource::Group("g".into());
+        replace(&mut cluster, &resource, &pairs(pair));
+        let resources = vec![ResourceChange { resource, operation: ConfigOperation::Replace(listed(&pairs(pair))) }];
+        let result = at_level(4, &[]).run(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+        assert!(format!("{result:?}").contains("finalize"), "{result:?}");
+    }
+}
+
+#[test]
+fn no_topic_rule_names_a_key_that_an_earlier_release_cannot_parse() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[]);
+    for bound in ["max.decompressed.message.bytes=1..", "remote.copy.lag.bytes=1..", "remote.copy.lag.ms=0"] {
+        let refusal = set(&mut cluster, "", &format!("topic.rules=*:{bound}")).unwrap_err();
+        assert!(refusal.contains("needs no bound"), "{refusal}");
+    }
+}
+
+#[test]
 fn the_brokers_take_any_negative_limit_after_the_finalization() {
     let pair = "log.retention.bytes=-2";
     assert!(set(&mut at_level(3, &[]), "", pair).unwrap_err().contains("finalize"));

@@ -8,10 +8,12 @@ mod offsets;
 mod oldest_commit;
 mod repeated;
 mod share;
+mod streams;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -24,7 +26,9 @@ use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Request};
 use millrace_coordinator::{GroupConfig, GroupShard, Outcome};
-use millrace_metadata::{Command, CommandResult};
+use millrace_metadata::{
+    Command, CommandResult, ConfigOperation, ConfigResource, ResourceChange, SetConfigs, TopicIds, plan,
+};
 use millrace_replica::ConnectionId;
 
 use super::*;
@@ -50,7 +54,10 @@ impl GroupApis {
     }
 
     fn with_config(config: &[(&str, &str)]) -> Self {
-        let mut world = World::with_config(1, config);
+        Self::in_world(World::with_config(1, config))
+    }
+
+    fn in_world(mut world: World) -> Self {
         world.topic("t", 2, &[]);
         let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
         let connection = ConnectionState::new(ConnectionId(1), origin);
@@ -65,6 +72,14 @@ impl GroupApis {
 
     fn create_offsets_topic(&mut self) {
         self.world.change(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
+    }
+
+    /// Replaces the settings of the group `g`.
+    fn configure_group(&mut self, pairs: &[(&str, &str)]) {
+        let values = pairs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
+        let operation = ConfigOperation::Replace(values.collect());
+        let resources = vec![ResourceChange { resource: ConfigResource::Group("g".into()), operation }];
+        self.world.change(Command::SetConfigs(SetConfigs { resources, validate_only: false }));
     }
 
     fn context<'a>(
@@ -111,6 +126,7 @@ impl GroupApis {
             match waiting.resume(cx, Event::Answer { token, answer }).expect("the response is encoded") {
                 Poll::Pending => calls.extend(self.out.calls.drain(..)),
                 Poll::Ready(Step::Reply(frame)) => return frame.to_bytes(),
+                Poll::Ready(Step::Wait(mut next)) => return self.wait(version, &mut *next),
                 Poll::Ready(_) => panic!("a response is due"),
             }
         }
@@ -127,7 +143,18 @@ impl GroupApis {
                 let partitions = topic.partition_count();
                 return Answer::Metadata(CommandResult::InternalTopic { id: topic.id, partitions });
             }
+            Call::Metadata(command @ (Command::CreateTopics(_) | Command::CreateTopicsInReserve(_)))
+                if self.failure.is_none() =>
+            {
+                let trial = plan(&self.world.shared.directory.image(), &mut TopicIds::new(9), command.clone());
+                if trial.entry.is_none() {
+                    return Answer::Metadata(trial.result);
+                }
+                self.world.change(command);
+                return Answer::Metadata(CommandResult::CreatedTopics(Vec::new()));
+            }
             Call::Metadata(_) => return Answer::Gone(self.failure.expect("set")),
+            Call::Routed(_) if self.failure.is_some() => return Answer::Gone(self.failure.expect("set")),
             Call::Partition(..) | Call::Elect { .. } | Call::Transaction(..) | Call::Routed(_) => {
                 panic!("no partition is asked")
             }
@@ -135,7 +162,9 @@ impl GroupApis {
         if let Some(error) = self.failure {
             return Answer::Group(GroupResponse::Failed(error));
         }
-        let config = GroupConfig { initial_rebalance_delay: std::time::Duration::ZERO, ..GroupConfig::default() };
+        let mut config = GroupConfig { initial_rebalance_delay: Duration::ZERO, ..GroupConfig::default() };
+        config.streams.initial_delay = Duration::ZERO;
+        config.streams.timing.assignment_interval = Duration::ZERO;
         let shard = self.shards.entry(partition).or_insert_with(|| GroupShard::new(config, 1));
         shard.set_catalog(Arc::new(ImageCatalog::new(self.world.shared.directory.image())));
         let mut out = Outcome::default();
@@ -342,7 +371,7 @@ fn groups_are_described_listed_and_deleted_at_every_version() {
             }
         }
     }
-    for version in 0..=2 {
+    for version in 0..=3 {
         let mut apis = GroupApis::with_offsets_topic();
         become_member(&mut apis, 9, 5);
         let mut other = commit(9, &string(""), -1, &[("t", 0)]);

@@ -316,9 +316,24 @@ fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
     let call = fixture.world.answer_routed(ErrorCode::NotEnoughReplicas.into());
     let RoutedCall::WriteMarker { partition: 0, marker, .. } = call else { panic!("{call:?}") };
     assert_eq!((marker.producer.epoch, marker.outcome, marker.decided_at), (3, TransactionOutcome::Abort, None));
+    assert_eq!(marker.coordinator_epoch, 1, "epoch 0 stands for the first epoch");
     let (_, response) = fixture.world.receive::<WriteTxnMarkersRequest>(fixture.connection, 1).expect("a response");
     let errors = response.markers[0].topics[0].partitions.iter().map(|one| ErrorCode::from_code(one.error_code));
     assert_eq!(errors.collect::<Vec<_>>(), [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotEnoughReplicas]);
+}
+
+#[test]
+fn a_marker_has_the_transaction_version_that_its_request_names() {
+    use millrace_types::TransactionFlow::{V1, V2};
+    for (transaction_version, flow) in [(0, V1), (1, V1), (2, V2)] {
+        let mut fixture = Fixture::new(9);
+        let topic = WritableTxnMarkerTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
+        let abort = WritableTxnMarker::default().with_transaction_version(transaction_version).with_topics(vec![topic]);
+        fixture.world.send(fixture.connection, 2, 1, &WriteTxnMarkersRequest::default().with_markers(vec![abort]));
+        let call = fixture.world.answer_routed(ErrorCode::None.into());
+        let RoutedCall::WriteMarker { marker, .. } = call else { panic!("{call:?}") };
+        assert_eq!(marker.flow, flow);
+    }
 }
 
 #[test]

@@ -29,9 +29,11 @@ fn commit_in_transaction(
     verifications: &[ErrorCode],
     written: ErrorCode,
 ) -> Vec<i16> {
+    let image = apis.world.shared.directory.image();
     let offsets = |name| {
+        let id = image.topic(name).map_or(uuid::Uuid::from_u128(5), |known| known.id.0);
         let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(42);
-        TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(vec![offset])
+        TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_topic_id(id).with_partitions(vec![offset])
     };
     let request =
         TxnOffsetCommitRequest::default().with_group_id(group("g")).with_topics(vec![offsets("x"), offsets("t")]);
@@ -55,6 +57,8 @@ fn commit_in_transaction(
                 }
                 Some((token, Call::Group(_, GroupRequest::CommitInTransaction(request)))) => {
                     assert_eq!(request.connection, (version < 5).then_some(cx.connection.serial));
+                    assert_eq!(request.knows_group_errors, version >= 6);
+                    assert!(request.commit.topics.iter().any(|topic| &*topic.name == "t"));
                     let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
                     waiting.resume(
                         cx,
@@ -93,6 +97,12 @@ fn a_failed_verification_gets_the_code_that_each_version_understands() {
 }
 
 #[test]
+fn version_6_names_topics_by_their_ids() {
+    let codes = commit_in_transaction(&mut coordinating(), 6, &[ErrorCode::None], ErrorCode::None);
+    assert_eq!(codes, [ErrorCode::UnknownTopicId.code(), 0]);
+}
+
+#[test]
 fn an_open_transaction_of_an_earlier_epoch_is_fatal_in_no_version() {
     use ErrorCode::*;
     let mut apis = coordinating();
@@ -108,4 +118,14 @@ fn a_broker_that_does_not_coordinate_the_group_asks_no_transaction_coordinator()
     apis.world.finalize();
     let codes = commit_in_transaction(&mut apis, 5, &[], ErrorCode::None);
     assert_eq!(codes, [UNKNOWN_TOPIC, ErrorCode::NotCoordinator.code()]);
+}
+
+#[test]
+fn an_empty_group_id_is_refused_before_a_coordinator_is_asked() {
+    let mut world = coordinating().world;
+    let offsets = TxnOffsetCommitRequestTopic::default().with_name(topic("t"));
+    let offsets = offsets.with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
+    let connection = world.connect();
+    let response = world.request(connection, 5, &TxnOffsetCommitRequest::default().with_topics(vec![offsets]));
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidGroupId.code());
 }
