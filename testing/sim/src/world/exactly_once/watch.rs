@@ -89,6 +89,9 @@ impl World {
                         found.extend(self.scan(&part, &view.log, &held, is_compacted));
                         found.extend(self.check_files(at, &part, &view, &held));
                     }
+                    // On a nearly full disk, a replica starts at a noted offset. After a power loss, that note can be
+                    // older than the compaction that has removed the records around it.
+                    Err(_) if !is_final && is_inside_empty_batch(&view.log, high_watermark) => {}
                     Err(why) => found.push(("compacted", excuse(is_intact, is_final)(why))),
                 }
             }
@@ -289,6 +292,12 @@ fn check_open(history: &mut History) {
             .map(|text| format!("{part}: {text}"))
     });
     unknown.into_iter().for_each(|text| history.violated("prepared", text));
+}
+
+/// Whether `offset` lies inside a batch without records, and not at its start.
+fn is_inside_empty_batch(log: &LogView, offset: Offset) -> bool {
+    let batches = ledger::read(log, offset..log.log_end()).unwrap_or_default();
+    batches.first().is_some_and(|batch| batch.offsets.start < offset && batch.records.is_empty())
 }
 
 /// Returns a function that turns a failed read into a violation, unless the replica has a reason to refuse the read.
