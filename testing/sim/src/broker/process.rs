@@ -143,8 +143,11 @@ impl Process {
     fn clear_orphans(&mut self, port: &mut Port<'_>) {
         // The disk does not show whether the removed member was a data replica or a witness (a voter without records).
         // Report it as a witness, because the `deleted` invariant is less strict for witnesses.
-        for (partition, _) in self.orphans.retired() {
-            port.note(format_args!("{partition} had moved away"));
+        for (partition, hard_state) in self.orphans.retired() {
+            let known = hard_state.configuration.clone();
+            port.note(format_args!("{partition} had moved away, by {known:?}"));
+            // A write that has failed can still have stored a configuration that the replica has never used.
+            port.notices.extend(known.map(|members| Notice::Left { partition: *partition, members }));
             port.notices.push(Notice::Removed { partition: *partition, retired: Some(ReplicaKind::Witness) });
         }
         for &partition in self.orphans.deleted() {

@@ -28,7 +28,8 @@ pub fn check(ghost: &Ghost, key: ReplicaKey, part: ReplicaKind) -> Result<(), St
     let is_unaware = || ghost.held.get(&key).is_some_and(|held| held.id < newest.id && !names(held));
     let votes = matches!(part, ReplicaKind::Replica) && newest.is_data_voter(key);
     if votes || (names(newest) && !is_unaware()) {
-        return Err(format!("the {part:?} on {key} was deleted, but is a member of {newest:?}"));
+        let held = ghost.held.get(&key);
+        return Err(format!("the {part:?} on {key} was deleted, but is a member of {newest:?}; it held {held:?}"));
     }
     Ok(())
 }
