@@ -35,8 +35,8 @@ impl Group {
 
     /// Commits the offsets of a valid request. A commit restarts the session of its member, as a heartbeat does.
     pub(crate) fn commit(&mut self, request: CommitOffsets, work: &mut GroupContext<'_>) -> Vec<CommittedTopic> {
-        self.has_served_commit = true;
         self.check_and_store(request, work, |group, topic, partition, value, record, work| {
+            group.has_served_commit = true;
             work.out.records.push(record);
             group.apply_offset(topic, partition, Some(value));
         })

@@ -87,7 +87,7 @@ pub(crate) struct Group {
     streams: Option<Box<StreamsGroup>>,
     /// Whether the members were restored from a record that was written before their rebalance.
     is_unassigned: bool,
-    /// Whether this coordinator has served a commit. As in Kafka, the group then outlasts its last offset, until it is
+    /// Whether this coordinator has stored a commit. As in Kafka, the group then outlasts its last offset, until it is
     /// deleted or the next scan for expired offsets finds it.
     has_served_commit: bool,
     usage: Usage,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_types::ErrorCode;
 
-use super::stage::{Stage, full, partitions, plain};
+use super::stage::{Stage, commit_of, full, partitions, plain};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
@@ -301,6 +301,16 @@ fn offsets_expire_a_retention_after_the_last_member_has_left_and_then_the_group(
     stage.pass(1_000);
     assert!(stage.shard.is_empty() && stage.shard.usage == Default::default());
     stage.restart();
+    assert!(stage.shard.is_empty());
+}
+
+#[test]
+fn a_refused_commit_creates_no_group() {
+    let mut stage = Stage::new(|_| {});
+    let mut commit = commit_of("", -1, 0);
+    commit.topics[0].partitions[0].metadata = "m".repeat(5_000).into();
+    let GroupResponse::Commit(topics) = stage.ask(GroupRequest::Commit(commit)) else { panic!("no commit") };
+    assert_eq!(topics[0].partitions[0].1, ErrorCode::OffsetMetadataTooLarge);
     assert!(stage.shard.is_empty());
 }
 
