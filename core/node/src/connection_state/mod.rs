@@ -94,6 +94,8 @@ pub struct ConnectionState {
     pub(crate) stranded_since: Option<Instant>,
     /// When the client has sent its first Metadata request.
     pub(crate) first_metadata_at: Option<Instant>,
+    /// The topics that the client's last Metadata request has created under `--strict`, and until when they are missing.
+    pub(crate) just_created: Option<Box<(Vec<String>, Instant)>>,
     /// The milliseconds by which the time may be ahead (rule V10), or `i64::MAX` while it may also be behind.
     pub(crate) clock_doubt: i64,
     /// The milliseconds by which the machine's clock is ahead of the time, while it may be right (rule V9).
@@ -123,6 +125,7 @@ impl ConnectionState {
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
             first_metadata_at: None,
+            just_created: None,
             clock_doubt: 0,
             clock_lead: 0,
             share_sessions: BTreeMap::new(),

@@ -156,3 +156,15 @@ fn a_strict_broker_lists_only_the_keys_that_it_accepts() {
         assert_eq!(described.results[0].configs.iter().any(|row| row.name.as_str() == "ack.policy"), !is_strict);
     }
 }
+
+#[test]
+fn a_strict_broker_reports_a_new_topic_as_missing_for_a_moment() {
+    let mut world = broker(&Fidelity::of_dev(true, &[])).world;
+    let client = world.connect();
+    let topics = vec![MetadataRequestTopic::default().with_name(Some(topic("t")))];
+    let request = m::MetadataRequest::default().with_topics(Some(topics));
+    let ask = |world: &mut World| world.request_change(client, 12, &request).topics[0].error_code;
+    assert_eq!([ask(&mut world), ask(&mut world)], [ErrorCode::UnknownTopicOrPartition.code(); 2]);
+    world.advance(20);
+    assert_eq!(ask(&mut world), 0);
+}

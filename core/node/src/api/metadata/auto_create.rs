@@ -26,6 +26,9 @@ use crate::{deadline, fidelity};
 /// Kafka, in contrast, does not wait, and always returns a retriable error for a new topic.
 const WAIT_MS: i32 = 5_000;
 
+/// About the time that Kafka needs to create a topic. librdkafka can ask twice at once, and gets two errors there.
+const KAFKA_CREATION_MS: i32 = 20;
+
 /// A request that waits for the creation of its missing topics.
 pub(super) struct PendingCreation {
     names: Vec<StrBytes>,
@@ -48,6 +51,9 @@ impl PendingCreation {
             missing.retain(|name| is_internal(name) || check_topic_name(name).is_ok() && !reserved.matches(name));
         }
         let mut refused = BTreeMap::new();
+        cx.connection.just_created.take_if(|created| created.1 <= cx.now.instant);
+        let just_created = cx.connection.just_created.iter().flat_map(|created| &created.0);
+        refused.extend(just_created.map(|name| (name.clone(), ErrorCode::UnknownTopicOrPartition)));
         missing.retain(|name| {
             let is_valid = check_topic_name(name).is_ok() && !is_reserved(name);
             let topic = Resource::Topic(name);
@@ -114,10 +120,12 @@ impl PendingCreation {
         cx.shared.logs.count_refusals(&result);
         match (result, internal) {
             (CommandResult::CreatedTopics(outcomes), _) => {
+                let mut hidden = Vec::new();
                 for (name, outcome) in outcomes {
                     match outcome {
                         Err(ItemError { code, .. }) => self.refuse(name, code),
                         Ok(_) if cx.fidelity().removes(Difference::AutoCreation) => {
+                            hidden.push(name.clone());
                             self.refuse(name, ErrorCode::UnknownTopicOrPartition);
                         }
                         Ok(_) => {
@@ -126,6 +134,8 @@ impl PendingCreation {
                         }
                     }
                 }
+                let until = deadline::after_ms(cx.now, KAFKA_CREATION_MS);
+                cx.connection.just_created = (!hidden.is_empty()).then(|| Box::new((hidden, until)));
             }
             (CommandResult::InternalTopic { .. }, _) => {}
             (other, Some(name)) => self.refuse(name, metadata_call::error_of(other).code),

@@ -5,11 +5,9 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 use kafka_protocol::protocol::Request;
-use millrace_metadata::{Image, TopicIds, apply, plan};
 use millrace_types::ErrorCode::{self, InvalidReplicationFactor, ThrottlingQuotaExceeded, TopicAlreadyExists};
 use millrace_types::quota::QuotaKey;
 
-use crate::call::Answer;
 use crate::testing::{World, topic_name};
 
 /// A broker whose client may change 11 partitions at once, and then one per second.
@@ -22,18 +20,7 @@ fn fixture() -> World {
 /// Sends a request on a new connection, and carries out its metadata command.
 fn call<R: Request>(world: &mut World, version: i16, request: &R) -> R::Response {
     let connection = world.connect();
-    world.send(connection, version, 1, request);
-    while let Some((from, command)) = world.commands.pop_front() {
-        let mut image = Image::clone(&world.shared.directory.image());
-        let planned = plan(&image, &mut TopicIds::new((100 + connection.0).into()), command);
-        if let Some(entry) = &planned.entry {
-            apply(&mut image, entry).unwrap();
-        }
-        world.shared.directory.publish_image(image.into());
-        world.answer(from, Answer::Metadata(planned.result));
-        world.run();
-    }
-    world.receive::<R>(connection, version).expect("a response").1
+    world.request_change(connection, version, request)
 }
 
 fn creation(topics: &[(&str, i32, i16)]) -> CreateTopicsRequest {

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Request};
+use millrace_metadata::{Image, TopicIds, apply, plan};
 use millrace_replica::ConnectionId;
 
 use super::{Message, World};
+use crate::call::Answer;
 use crate::connection::{Connection, ConnectionEvent};
 use crate::connection_state::Origin;
 use crate::testing::LISTENER;
@@ -89,6 +91,27 @@ impl World {
         let (correlation, response) = self.receive::<R>(connection, version).expect("a response");
         assert_eq!(correlation, 77);
         response
+    }
+
+    /// Like [`Self::request`], but also carries out the request's metadata commands.
+    pub(crate) fn request_change<R: Request>(
+        &mut self,
+        connection: ConnectionId,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
+        self.send(connection, version, 1, request);
+        while let Some((from, command)) = self.commands.pop_front() {
+            let mut image = Image::clone(&self.shared.directory.image());
+            let planned = plan(&image, &mut TopicIds::new((100 + connection.0).into()), command);
+            if let Some(entry) = &planned.entry {
+                apply(&mut image, entry).unwrap();
+            }
+            self.shared.directory.publish_image(image.into());
+            self.answer(from, Answer::Metadata(planned.result));
+            self.run();
+        }
+        self.receive::<R>(connection, version).expect("a response").1
     }
 
     /// Returns the reason for which the core closed the connection.
