@@ -158,7 +158,8 @@ def report(out: Path) -> bool:
             continue
         verdict, cause = judge(test, seen, known.get(test, ("new", "")))
         counts[jar_of.get(test.split("[")[0].rsplit(".", 1)[0], "another list")][verdict] += 1
-        lines.append(f"{test}\t{verdict}\t{cause}\n")
+        if cause != "-":
+            lines.append(f"{test}\t{verdict}\t{cause}\n")
     (out / "results.tsv").write_text("".join(lines))
     for jar, count in counts.items():
         print(f"in {jar}, {summary(count)}")
