@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn every_api_is_supported_or_listed_with_a_reason() {
         let document = include_str!("../../../docs/compatibility.md");
-        let missing: Vec<i16> = document.lines().flat_map(keys).collect();
+        let section = document.split("\n## ").find(|section| section.starts_with("Not offered")).unwrap();
+        let missing: Vec<i16> = section.lines().flat_map(keys).collect();
         let served: BTreeSet<i16> = APIS.iter().map(|api| api.key as i16).collect();
         let both: Vec<_> = missing.iter().filter(|key| served.contains(key)).collect();
         assert!(both.is_empty(), "supported, but listed as missing: {both:?}");
