@@ -1,10 +1,11 @@
 //! `millrace group`: list, describe and delete consumer groups, and reset their offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use millrace_services::groups::{DeletedOffsets, LogOffsets, Target, mistaken_time, obstacle};
+use millrace_services::streams::UNKNOWN_TOPOLOGY;
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -197,14 +198,12 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
 }
 
 async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
-    let mut described = admin.describe_groups(&[&args.group]).await?.pop().and_then(|(_, group)| group.ok());
-    let mut repartition_topics = BTreeSet::new();
-    // A reset needs no right to the whole topology, and the coordinator refuses it anyway if there are members.
-    if let Some(group) = &mut described
-        && let Ok(Some(details)) = group_streams::complete(admin, group).await
-    {
-        repartition_topics = details.repartition_topics;
-    }
+    let described = admin.describe_groups(&[&args.group]).await?.pop().map(|(_, group)| group);
+    let mut described = described.transpose().map_err(|error| CliError::about(&args.group, &error))?;
+    let streams = match &mut described {
+        Some(group) => group_streams::complete(admin, group).await,
+        None => Ok(None),
+    };
     if let Some(text) =
         described.as_ref().and_then(|group| obstacle(&format!("group {}", args.group), group.members.len()))
     {
@@ -218,7 +217,13 @@ async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Resul
     let committed = if is_share { starts(admin, &path).await? } else { admin.group_offsets(&args.group).await? };
     let partitions = match &args.topic {
         Some(topic) => partitions_of(admin, topic, &args.partition).await?,
-        None => committed.keys().filter(|at| !repartition_topics.contains(&*at.topic)).cloned().collect(),
+        // Only this case needs the right to the whole topology. The coordinator refuses a group with members anyway.
+        None => {
+            let what = format!("{UNKNOWN_TOPOLOGY} (--topic resets one topic)");
+            let streams = streams.map_err(|error| CliError::about(&what, &error))?;
+            let left_out = streams.map(|details| details.repartition_topics).unwrap_or_default();
+            committed.keys().filter(|at| !left_out.contains(&*at.topic)).cloned().collect()
+        }
     };
     if partitions.is_empty() {
         let hint = "name the topic with --topic";

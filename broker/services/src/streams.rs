@@ -13,6 +13,10 @@ use utoipa::ToSchema;
 /// The protocol type and the group type of a streams group.
 pub const STREAMS: &str = "streams";
 
+/// Why a reset needs the names of its topics if the group cannot be described.
+pub const UNKNOWN_TOPOLOGY: &str =
+    "a reset must leave out the repartition topics of a streams group, but the group's topology cannot be read";
+
 const SEE_LOG: &str = "the application's log has the reason";
 
 /// The number of partitions of each of a group's [`topics`] that exists.

@@ -21,6 +21,10 @@ use crate::common::{Client, commit, produce_request, program, text, until};
 const AGES: [i64; 4] = [4_000, 3_000, 2_000, 1_000];
 
 fn start() -> Cluster {
+    start_with(&[])
+}
+
+fn start_with(more: &[&str]) -> Cluster {
     let settings = [
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=1",
@@ -28,7 +32,7 @@ fn start() -> Cluster {
         "group.streams.initial.rebalance.delay.ms=0",
     ];
     let topics = [("t", 2), ("paid", 1)].map(|(name, partitions)| SharedTopic { name, partitions, configs: &[] });
-    let cluster = Cluster::start(3, &topics, &settings);
+    let cluster = Cluster::start(3, &topics, &[&settings, more].concat());
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64;
     for partition in 0..2 {
         let batch = BatchBuilder::new(now - AGES[0] * 1_000, Codec::Zstd);
@@ -230,7 +234,7 @@ fn commands_routes_and_metrics_know_a_streams_group() {
 
 #[test]
 fn a_reset_leaves_out_the_repartition_topics_of_a_streams_group() {
-    let cluster = start();
+    let cluster = start_with(&["authorizer.class.name=standard", "allow.everyone.if.no.acl.found=true"]);
     let mut client = coordinator(&cluster, "app");
     let repartition = TopicName(text("paid"));
     let mut join = streams_join("app", "t");
@@ -248,6 +252,17 @@ fn a_reset_leaves_out_the_repartition_topics_of_a_streams_group() {
     let (_, reset) = cluster.broker(1).json("PATCH", "/api/v1/groups/app/offsets", r#"{"to": "earliest"}"#);
     let topics: Vec<_> = reset["offsets"].as_array().unwrap().iter().map(|moved| &moved["topic"]).collect();
     assert_eq!(topics, ["t", "t"]);
+
+    // The changelog gets an ACL, so that it is no longer open to everyone. The topology is then withheld.
+    run(&cluster, "acl add --principal bob --consumer --topic app-log --group other");
+    until("the ACL", || (cluster.broker(1).json("GET", "/api/v1/groups/app", "").0 == 403).then_some(()));
+    let (status, refusal) = cluster.broker(1).json("PATCH", "/api/v1/groups/app/offsets", r#"{"to": "latest"}"#);
+    assert!(status == 403 && refusal.to_string().contains("topology cannot be read"), "{refusal}");
+    let line = ["group", "reset-offsets", "app", "--to-latest", "--bootstrap", &cluster.bootstrap()];
+    let refused = program().args(line).output().expect("it runs");
+    assert!(!refused.status.success() && refused.stdout.is_empty(), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("topology cannot be read"), "{refused:?}");
+    assert_eq!(run(&cluster, "group reset-offsets app --topic t --partition 0 --to-latest"), "t-0: 0 -> 4\n");
 }
 
 /// A record without a timestamp must not hide the age in the group's other partition.

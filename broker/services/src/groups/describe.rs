@@ -2,10 +2,11 @@
 
 use futures_util::future::join4;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
-use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, StreamsGroupDescribeRequest};
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup as StreamsGroup;
+use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{BrokerId, ErrorCode, Timestamp};
+use millrace_types::{ErrorCode, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -95,7 +96,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
         let (coordinator, group) = summary::load(&caller, &id).await?.ok_or_else(|| no_group(&id))?;
         let is_queue = jobs::is_queue(&caller.node.directory.image(), &group);
-        let Group { described: group, mut positions, .. } = group;
+        let Group { described: group, mut positions, streams } = group;
         let has_consumer_protocol = caller.node.directory.image().membership().supports(Feature::ConsumerProtocol);
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&id)]);
         let (is_classic, (sampled, _), (), queue) = join4(
@@ -115,7 +116,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         let (state, streams) = match group_type {
             "classic" => (group.group_state.to_string(), None),
             STREAMS => {
-                let (state, details) = describe_streams(&caller, coordinator, &id).await?;
+                let (state, details) = describe_streams(&caller, &streams.ok_or_else(|| no_group(&id))?)?;
                 (state, Some(details))
             }
             _ => (consumer_state(&group.group_state).to_owned(), None),
@@ -158,18 +159,12 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
 
 /// Returns the state and the details of a streams group. The coordinator refuses a caller who may not describe all
 /// topics of the topology, so the partition counts reveal nothing.
-async fn describe_streams(
-    caller: &Caller,
-    coordinator: BrokerId,
-    id: &str,
-) -> Result<(String, StreamsDetails), ServiceError> {
-    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
-    let group = read(caller, coordinator, &request, 0).await?.groups.pop().ok_or_else(|| no_group(id))?;
+fn describe_streams(caller: &Caller, group: &StreamsGroup) -> Result<(String, StreamsDetails), ServiceError> {
     ServiceError::check(group.error_code, group.error_message.as_deref())?;
     let image = caller.node.directory.image();
     let count = |name: &str| Some((name.to_owned(), image.topic(name)?.partition_count()));
-    let counts: PartitionCounts = streams::topics(&group).into_iter().filter_map(count).collect();
-    Ok((group.group_state.to_string(), StreamsDetails::new(&group, &counts)))
+    let counts: PartitionCounts = streams::topics(group).into_iter().filter_map(count).collect();
+    Ok((group.group_state.to_string(), StreamsDetails::new(group, &counts)))
 }
 
 fn row(position: Position, now: Timestamp) -> CommittedOffset {

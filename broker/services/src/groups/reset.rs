@@ -23,6 +23,7 @@ use crate::lag::coordinators;
 use crate::lag::positions::Group;
 use crate::offsets::{Offsets, Partitions, offsets};
 use crate::position::Target;
+use crate::streams;
 
 /// A reset, with either `to` or `offsets`.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -167,7 +168,8 @@ fn plan(caller: &Caller, id: &str, reset: &Reset, group: Option<&Group>) -> Resu
             }
             if reset.topics.is_none() {
                 let group = group.ok_or_else(|| no_group(id))?;
-                let positions = group.positions.iter().filter(|at| !group.repartition_topics.contains(&*at.topic));
+                let left_out = repartition_topics(group)?;
+                let positions = group.positions.iter().filter(|at| !left_out.contains(&*at.topic));
                 plan.extend(positions.map(|at| ((at.topic.to_string(), at.partition.partition), target)));
             }
         }
@@ -184,6 +186,16 @@ fn plan(caller: &Caller, id: &str, reset: &Reset, group: Option<&Group>) -> Resu
         return Err(ServiceError::bad(&"there is no partition to move; name the topics in `topics`"));
     }
     Ok(plan)
+}
+
+/// Returns the topics that a reset leaves out by default. It fails if the topology of a streams group is unknown.
+fn repartition_topics(group: &Group) -> Result<BTreeSet<String>, ServiceError> {
+    let Some(found) = &group.streams else { return Ok(BTreeSet::new()) };
+    ServiceError::check(
+        found.error_code,
+        Some(&format!("{}; name the topics in `topics`", streams::UNKNOWN_TOPOLOGY)),
+    )?;
+    Ok(streams::repartition_topics(found))
 }
 
 /// Asks the leaders for the offsets of the targets. If `is_exact`, an offset outside its log is an error.

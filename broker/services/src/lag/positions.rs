@@ -1,10 +1,11 @@
 //! The position of a group in each of its partitions, and the lag that follows from it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup as StreamsGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, StreamsGroupDescribeRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_client::core::assignor::protocol::read_assignment;
@@ -25,8 +26,9 @@ pub(crate) struct Group {
     /// The partitions with a commit or an owner, and the inputs of a streams group, by topic and number. Topics that
     /// the caller may not describe are left out.
     pub(crate) positions: Vec<Position>,
-    /// See [`streams::repartition_topics`].
-    pub(crate) repartition_topics: BTreeSet<String>,
+    /// The second description of a streams group. It has only an error unless the caller may describe all topics of the
+    /// topology.
+    pub(crate) streams: Option<StreamsGroup>,
 }
 
 /// The position of a group in one partition.
@@ -127,15 +129,13 @@ pub(crate) async fn load(
         StreamsGroupDescribeRequest::default().with_group_ids(of_streams.map(|group| group.group_id.clone()).collect());
     let topologies =
         if request.group_ids.is_empty() { Vec::new() } else { read(caller, coordinator, &request, 0).await?.groups };
-    let topologies: BTreeMap<_, _> = topologies.iter().map(|group| (group.group_id.as_str(), group)).collect();
+    let mut topologies: BTreeMap<_, _> = topologies.into_iter().map(|group| (group.group_id.clone(), group)).collect();
     let group = |(described, fetched): (DescribedGroup, OffsetFetchResponseGroup)| {
         ServiceError::check(described.error_code, None)?;
         ServiceError::check(fetched.error_code, None)?;
-        // The coordinator withholds the topology from a caller who may not describe all of its topics.
-        let topology = topologies.get(described.group_id.as_str()).copied();
-        let inputs: Vec<&str> = topology.into_iter().flat_map(streams::input_topics).collect();
-        let repartition_topics = topology.map(streams::repartition_topics).unwrap_or_default();
-        Ok(Group { positions: positions(caller, &described, &fetched, &inputs), described, repartition_topics })
+        let streams = topologies.remove(&described.group_id);
+        let inputs: Vec<&str> = streams.iter().flat_map(streams::input_topics).collect();
+        Ok(Group { positions: positions(caller, &described, &fetched, &inputs), described, streams })
     };
     Ok(described.groups.into_iter().zip(fetched.groups).map(group).collect())
 }
