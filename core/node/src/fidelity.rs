@@ -1,10 +1,9 @@
-//! Warns when a client of `millrace dev` relies on a difference from Kafka, and refuses settings under `--strict`.
+//! Warns when a client of `millrace dev` relies on a difference from Kafka, and refuses requests under `--strict`.
 //!
 //! The broker cannot see what a test expects. So it warns as soon as a request or a topic could depend on a difference.
 
 use millrace_metadata::config::{Difference, Fidelity};
 use millrace_metadata::{Image, ItemError, Outcome, Topic, is_internal};
-use millrace_types::ErrorCode;
 
 /// No test waits this many milliseconds, so longer times of a topic cause no warning.
 const PATIENCE_MS: i64 = 600_000;
@@ -29,25 +28,36 @@ pub fn warn_of_default_replicas(fidelity: &Fidelity, image: &Image, topic: &str)
     }
 }
 
-/// Checks a value that a request gives to `key`.
+/// Warns of a request that Kafka refuses for `difference`. `subject` names the part that Kafka refuses.
 ///
 /// # Errors
-/// Kafka's error if it refuses the setting, and the broker follows Kafka.
+/// Kafka's error, if the broker follows Kafka.
+pub(crate) fn check(fidelity: &Fidelity, difference: Difference, subject: &str) -> Outcome<()> {
+    if fidelity.removes(difference) {
+        let text = format!("{subject} is refused because of --strict: {}.", difference.on_kafka());
+        return Err(ItemError::new(difference.refusal(), text));
+    }
+    warn(fidelity, difference, subject);
+    Ok(())
+}
+
+/// Checks a value that a request gives to `key`. The error is that of [`check`].
 pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>) -> Outcome<()> {
     if fidelity.is_checked()
         && let Some(value) = value
         && let Some(difference) = Difference::of_setting(key, value)
     {
-        let setting = format!("{key}={value:.200}");
-        if fidelity.removes(difference) {
-            let text = format!("{setting} is refused because of --strict: {}.", difference.on_kafka());
-            let is_of_broker = difference == Difference::BrokerSetting;
-            let code = if is_of_broker { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
-            return Err(ItemError::new(code, text));
-        }
-        warn(fidelity, difference, &setting);
+        return check(fidelity, difference, &format!("{key}={value:.200}"));
     }
     Ok(())
+}
+
+/// Checks the timeout of an admin request that changes something. The error is that of [`check`].
+pub(crate) fn check_timeout(fidelity: &Fidelity, timeout_ms: i32) -> Outcome<()> {
+    if timeout_ms > 0 {
+        return Ok(());
+    }
+    check(fidelity, Difference::ZeroTimeout, "A request without a timeout")
 }
 
 /// Warns if a test could wait for the retention or the compaction of `topic`.

@@ -16,7 +16,6 @@ use millrace_types::acl::Operation;
 use super::access::Resource;
 use super::metadata_call::{self, error_of};
 use super::{Api, Context, Step};
-use crate::deadline;
 use crate::wire::{self, WireError};
 
 /// The API `AlterPartitionReassignments`.
@@ -65,7 +64,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         };
         wire::encode_body(&response, cx.version)
     };
-    Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
+    metadata_call::send_timed(cx, command, request.timeout_ms, Box::new(finish))
 }
 
 /// Groups the outcomes, which are in the order of the request, by topic.

@@ -13,7 +13,6 @@ use super::access::Resource;
 use super::metadata_call::{self, error_of};
 use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
-use crate::deadline;
 use crate::wire::{self, WireError};
 
 /// The API `CreatePartitions`.
@@ -45,7 +44,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if is_all_refused {
         return finish(cx, CommandResult::CreatedPartitions(Vec::new())).map(Step::Reply);
     }
-    Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
+    metadata_call::send_timed(cx, command, request.timeout_ms, Box::new(finish))
 }
 
 fn new_partitions(topic: &CreatePartitionsTopic) -> NewPartitions {

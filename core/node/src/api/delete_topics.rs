@@ -19,7 +19,6 @@ use super::groups::string;
 use super::metadata_call::{self, error_of};
 use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
-use crate::deadline;
 use crate::wire::{self, WireError};
 
 /// The API `DeleteTopics`.
@@ -44,7 +43,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         results.extend(outcomes.into_iter().map(|(topic, outcome)| result_of(topic, outcome)));
         wire::encode_body(&DeleteTopicsResponse::default().with_responses(results), cx.version)
     };
-    Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
+    metadata_call::send_timed(cx, command, request.timeout_ms, Box::new(finish))
 }
 
 /// Returns the topics to delete, and an error result for each entry that gives both a name and an id, or neither.

@@ -31,8 +31,8 @@ use self::waiting::PendingElections;
 use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::call::Call;
-use crate::deadline;
 use crate::wire::{self, WireError};
+use crate::{deadline, fidelity};
 
 /// The API `ElectLeaders`.
 pub(super) const API: Api = Api { key: ApiKey::ElectLeaders, min: 0, advertised_min: 0, max: 2, handle };
@@ -66,7 +66,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         1 => Ok(Election::Unclean),
         _ => Err(ErrorCode::InvalidRequest),
     };
-    let election = cx.require(Operation::Alter, Resource::Cluster).and(election);
+    let timed = fidelity::check_timeout(cx.fidelity(), request.timeout_ms).map_err(|error| error.code);
+    let election = cx.require(Operation::Alter, Resource::Cluster).and(timed).and(election);
     let mut electing = PendingElections::new(deadline);
     match request.topic_partitions {
         None => {

@@ -11,8 +11,8 @@ use super::mutation_quota::Charges;
 use super::referral::{self, Refusal};
 use super::{Context, Event, Progress, Step, Waiting};
 use crate::call::{Answer, Call};
-use crate::deadline;
 use crate::wire::{Frame, WireError};
+use crate::{deadline, fidelity};
 
 const STUCK: &str = "this broker is degraded, and leaves changes of the metadata to others";
 
@@ -23,6 +23,19 @@ pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<F
 /// `timeout_ms`, `finish` gets `REQUEST_TIMED_OUT`, although the command may still take effect.
 pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Finish) -> Step {
     then(cx, command, timeout_ms, Box::new(|cx, result| finish(cx, result).map(Step::Reply)))
+}
+
+/// Like [`send`], with the timeout that the client has put into its request.
+pub(super) fn send_timed(
+    cx: &mut Context<'_>,
+    command: Command,
+    asked_ms: i32,
+    finish: Finish,
+) -> Result<Step, WireError> {
+    match fidelity::check_timeout(cx.fidelity(), asked_ms) {
+        Ok(()) => Ok(send(cx, command, deadline::of_change(asked_ms), finish)),
+        Err(error) => finish(cx, CommandResult::Failed(error)).map(Step::Reply),
+    }
 }
 
 /// Continues a request with the result of the command.

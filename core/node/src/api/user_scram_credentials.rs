@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiKey, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 };
+use millrace_metadata::config::Difference;
 use millrace_metadata::security::{Credential, Security, SecurityCommand, UserChange, check_user_name};
 use millrace_metadata::{ItemError, Outcome};
 use millrace_types::acl::Operation;
@@ -23,6 +24,7 @@ use millrace_types::{ErrorCode, ScramMechanism};
 use super::answer::Source;
 use super::security_call::{self, admit, code_and_message, text};
 use super::{Api, Context, Step};
+use crate::fidelity;
 use crate::login::derive_credential;
 use crate::wire::{self, WireError};
 
@@ -106,6 +108,13 @@ fn alter(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 Ok(credential) => change.credentials.push(credential),
                 Err(error) => *user = Err(error),
             }
+        }
+    }
+    for (name, user) in &mut users {
+        if user.as_ref().is_ok_and(|change| change.credentials.len() > 1)
+            && let Err(error) = fidelity::check(cx.fidelity(), Difference::TwoCredentials, name)
+        {
+            *user = Err(error);
         }
     }
     let names: Vec<_> = users.keys().copied().map(text).collect();

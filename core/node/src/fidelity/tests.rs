@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -10,7 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use millrace_metadata::config::{DEFAULT_REPLICATION_FACTOR, OFFSETS_TOPIC_NUM_PARTITIONS};
 use millrace_protocol::{BatchBuilder, Codec};
-use millrace_types::TopicPartition;
+use millrace_types::{ErrorCode, TopicPartition};
 
 use super::*;
 use crate::testing::admin::{Admin, text, topic};
@@ -24,8 +26,12 @@ fn broker(fidelity: &Fidelity) -> Admin {
     admin
 }
 
+fn new_topic(name: &str) -> CreatableTopic {
+    CreatableTopic::default().with_name(topic(name)).with_num_partitions(1).with_replication_factor(-1)
+}
+
 fn create(admin: &mut Admin, configs: &[(&str, &str)]) -> CreatableTopicResult {
-    let mut new = CreatableTopic::default().with_name(topic("t")).with_num_partitions(1).with_replication_factor(-1);
+    let mut new = new_topic("t");
     for (key, value) in configs {
         new.configs.push(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
     }
@@ -43,6 +49,21 @@ fn alter(admin: &mut Admin, kind: i8, name: &str, key: &str, value: &str) -> i16
     let request =
         m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
     admin.request(1, &request).responses[0].error_code
+}
+
+/// Sends each request that changes topics with a timeout of 0, and returns the error codes. The topic `t` exists.
+fn codes_without_a_timeout(admin: &mut Admin) -> [i16; 5] {
+    let creation = m::CreateTopicsRequest::default().with_topics(vec![new_topic("other")]);
+    let wider = CreatePartitionsTopic::default().with_name(topic("t")).with_count(2).with_assignments(None);
+    let growth = m::CreatePartitionsRequest::default().with_topics(vec![wider]);
+    let deletion = m::DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]);
+    [
+        admin.request(7, &creation.with_timeout_ms(0)).topics[0].error_code,
+        admin.request(3, &growth.with_timeout_ms(0)).results[0].error_code,
+        admin.request(1, &m::AlterPartitionReassignmentsRequest::default().with_timeout_ms(0)).error_code,
+        admin.request(2, &m::ElectLeadersRequest::default().with_timeout_ms(0)).error_code,
+        admin.request(5, &deletion.with_timeout_ms(0)).responses[0].error_code,
+    ]
 }
 
 /// Writes a record to a new topic, and waits 29.5 s. The broker's clock has then passed 30 s, but the log is younger.
@@ -75,6 +96,44 @@ fn acts_like_kafka(admin: &mut Admin, difference: Difference) -> bool {
         Difference::BrokerSetting => {
             let changes = [("num.partitions", "3"), ("log.retention.ms", "0")];
             changes.iter().all(|(key, value)| alter(admin, 4, "", key, value) == ErrorCode::InvalidRequest.code())
+        }
+        Difference::LongLocalRetention => {
+            for (key, value) in [("log.local.retention.bytes", "-1"), ("log.local.retention.ms", "3600000")] {
+                assert_eq!(alter(admin, 4, "", key, value), 0);
+            }
+            let changes = [
+                ("log.retention.ms", "3599999"),
+                ("log.local.retention.ms", "-1"),
+                ("log.local.retention.ms", "604800001"),
+                ("log.retention.bytes", "1000000"),
+            ];
+            changes.iter().all(|(key, value)| alter(admin, 4, "1", key, value) == ErrorCode::InvalidRequest.code())
+        }
+        Difference::BrokerMinInSync => {
+            assert_eq!(alter(admin, 4, "", "min.insync.replicas", "1"), 0);
+            let cluster = m::alter_configs_request::AlterConfigsResource::default().with_resource_type(4);
+            let emptied = admin.request(2, &m::AlterConfigsRequest::default().with_resources(vec![cluster]));
+            [emptied.responses[0].error_code, alter(admin, 4, "1", "min.insync.replicas", "1")]
+                == [ErrorCode::InvalidConfig.code(); 2]
+        }
+        Difference::TwoCredentials => {
+            let credential = |mechanism, length| {
+                let one = ScramCredentialUpsertion::default().with_name(text("u")).with_mechanism(mechanism);
+                one.with_iterations(4096).with_salt(vec![1; 16].into()).with_salted_password(vec![2; length].into())
+            };
+            let both = vec![credential(1, 32), credential(2, 64)];
+            let response = admin.request(0, &m::AlterUserScramCredentialsRequest::default().with_upsertions(both));
+            response.results[0].error_code == ErrorCode::DuplicateResource.code()
+        }
+        Difference::HugeCreation => {
+            let topics = vec![new_topic("a").with_replication_factor(1), new_topic("b").with_num_partitions(9_998)];
+            let request = m::CreateTopicsRequest::default().with_topics(topics).with_validate_only(true);
+            admin.request(7, &request).topics.iter().all(|one| one.error_code == ErrorCode::PolicyViolation.code())
+        }
+        Difference::ZeroTimeout => {
+            create(admin, &[]);
+            let codes = codes_without_a_timeout(admin);
+            codes == [ErrorCode::RequestTimedOut.code(); 5] && admin.image().topics().count() == 1
         }
         Difference::ManyRecordLocks => {
             alter(admin, 32, "g", "share.partition.max.record.locks", "4001") == ErrorCode::InvalidConfig.code()
