@@ -7,6 +7,7 @@ import java.util.*;
 import java.util.concurrent.*;
 import java.util.regex.Pattern;
 import java.util.stream.*;
+import org.apache.kafka.connect.integration.RuntimeHandles;
 import org.junit.jupiter.api.extension.*;
 import org.junit.platform.engine.*;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
@@ -69,6 +70,9 @@ public class Runner implements TestExecutionListener, ExecutionCondition, Invoca
             }
             clustersOfClass = Set.of();
             clean();
+            // ConnectorClientPolicyIntegrationTest leaves this handle behind. A later class would get it in place of
+            // its own, and count no records, also on Kafka.
+            RuntimeHandles.get().deleteConnector("simple-conn");
         }
         Runtime.getRuntime().halt(0);
     }
