@@ -3,10 +3,15 @@
 //! The broker cannot see what a test expects. So it warns as soon as a request or a topic could depend on a difference.
 
 use millrace_metadata::config::{Difference, Fidelity};
-use millrace_metadata::{Image, ItemError, Outcome, Topic, is_internal};
+use millrace_metadata::{
+    Command, ConfigOperation, Image, ItemError, NewTopic, Outcome, ResourceChange, Topic, is_internal,
+};
 
 /// No test waits this many milliseconds, so longer times of a topic cause no warning.
 const PATIENCE_MS: i64 = 600_000;
+
+/// The most records of metadata that Kafka writes for one request.
+const MAX_CHANGES: usize = 10_000;
 
 /// The milliseconds between Kafka's searches for transactions that have timed out.
 pub(crate) const TRANSACTION_CHECK_MS: u32 = 10_000;
@@ -58,6 +63,34 @@ pub(crate) fn check_timeout(fidelity: &Fidelity, timeout_ms: i32) -> Outcome<()>
         return Ok(());
     }
     check(fidelity, Difference::ZeroTimeout, "A request without a timeout")
+}
+
+/// Checks the size of a `command` that a request causes. The error is that of [`check`].
+pub(crate) fn check_size(fidelity: &Fidelity, image: &Image, command: &Command) -> Outcome<()> {
+    if fidelity.is_checked() && size_on_kafka(image, command) > MAX_CHANGES {
+        return check(fidelity, Difference::HugeChange, "The request");
+    }
+    Ok(())
+}
+
+/// Kafka writes one record of metadata for each topic, partition and setting that a request changes.
+fn size_on_kafka(image: &Image, command: &Command) -> usize {
+    let partitions = |topic: &NewTopic| usize::try_from(topic.partitions).unwrap_or(1).max(topic.assignments.len());
+    let settings = |change: &ResourceChange| match &change.operation {
+        ConfigOperation::Replace(values) => values.len(),
+        ConfigOperation::Incremental(steps) => steps.len(),
+    };
+    match command {
+        Command::CreateTopics(creation) => {
+            let new = creation.topics.iter().filter(|topic| image.topic(&topic.name).is_none());
+            let records: usize = new.map(|topic| 1 + partitions(topic) + topic.configs.len()).sum();
+            // Kafka first counts the partitions, also those of topics that exist.
+            records.max(creation.topics.iter().map(partitions).sum())
+        }
+        Command::DeleteTopics(deletion) => deletion.topics.len(),
+        Command::SetConfigs(changes) => changes.resources.iter().map(settings).sum(),
+        _ => 0,
+    }
 }
 
 /// Warns if a test could wait for the retention or the compaction of `topic`.

@@ -59,7 +59,7 @@ differences! {
     LongLocalRetention: "Kafka refuses a broker's local retention if it exceeds the whole retention";
     BrokerMinInSync: "Kafka refuses to change min.insync.replicas for one broker, or to delete it for the cluster";
     TwoCredentials: "Kafka refuses two changes of one user's credentials in one request";
-    HugeCreation: "Kafka refuses a request that creates more than 10000 topics, partitions and settings in all";
+    HugeChange: "Kafka refuses a request that changes more than 10000 topics, partitions and settings in all";
     ZeroTimeout: "Kafka changes nothing if an admin request has a timeout of 0, although librdkafka reports success";
     ManyRecordLocks unless GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: "Kafka allows at most 4000 record locks";
     TieredStorage unless REMOTE_STORE_URL: "Kafka refuses tiered storage unless its brokers have a plugin for it";
@@ -170,7 +170,7 @@ impl Difference {
         match self {
             Self::BrokerSetting | Self::LongLocalRetention => ErrorCode::InvalidRequest,
             Self::TwoCredentials => ErrorCode::DuplicateResource,
-            Self::HugeCreation => ErrorCode::PolicyViolation,
+            Self::HugeChange => ErrorCode::PolicyViolation,
             Self::ZeroTimeout => ErrorCode::RequestTimedOut,
             _ => ErrorCode::InvalidConfig,
         }

@@ -5,7 +5,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{Difference, derived, describe_topic};
+use millrace_metadata::config::{derived, describe_topic};
 use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Image, ItemError, NewTopic, Outcome};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
@@ -29,9 +29,6 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     request
         .topics
         .retain(|topic| check_fidelity(cx, topic).map_err(|error| refused.refuse(&topic.name, error)).is_ok());
-    if let Err(error) = check_size(cx, &request.topics) {
-        request.topics.drain(..).for_each(|topic| refused.refuse(&topic.name, error.clone()));
-    }
     let is_all_refused = request.topics.is_empty() && !refused.is_empty();
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let command = Command::CreateTopics(CreateTopics {
@@ -55,19 +52,6 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return finish(cx, CommandResult::CreatedTopics(Vec::new())).map(Step::Reply);
     }
     metadata_call::send_timed(cx, command, request.timeout_ms, Box::new(finish))
-}
-
-/// Kafka writes one record of metadata for each topic, partition and setting, and limits those of a request.
-fn check_size(cx: &Context<'_>, topics: &[CreatableTopic]) -> Outcome<()> {
-    const KAFKA_MAX_RECORDS: usize = 10_000;
-    let records = |topic: &CreatableTopic| {
-        let partitions = usize::try_from(topic.num_partitions).unwrap_or(1).max(topic.assignments.len());
-        1 + partitions + topic.configs.len()
-    };
-    if topics.iter().map(records).fold(0, usize::saturating_add) <= KAFKA_MAX_RECORDS {
-        return Ok(());
-    }
-    fidelity::check(cx.fidelity(), Difference::HugeCreation, "The creation")
 }
 
 pub(super) fn check_fidelity(cx: &Context<'_>, topic: &CreatableTopic) -> Outcome<()> {

@@ -15,6 +15,7 @@ use crate::wire::{Frame, WireError};
 use crate::{deadline, fidelity};
 
 const STUCK: &str = "this broker is degraded, and leaves changes of the metadata to others";
+const UNENCODABLE: &str = "the response cannot be encoded";
 
 /// Builds the response from the result of the command.
 pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<Frame, WireError> + Send>;
@@ -50,6 +51,9 @@ pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
         Some(Refusal::Close) => return Step::Close(STUCK),
         None => {}
     }
+    if let Err(error) = fidelity::check_size(cx.fidelity(), &cx.image(), &command) {
+        return finish(cx, CommandResult::Failed(error)).unwrap_or(Step::Close(UNENCODABLE));
+    }
     if !cx.lacks_metadata() {
         return submit_guarded(cx, command, timeout_ms, finish);
     }
@@ -69,7 +73,7 @@ fn submit_guarded(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, f
         let withheld = Withheld::take(&mut command, refused);
         Ok(submit(cx, command, timeout_ms, Box::new(move |cx, result| finish(cx, withheld.complete(result)))))
     });
-    step.unwrap_or(Step::Close("the response cannot be encoded"))
+    step.unwrap_or(Step::Close(UNENCODABLE))
 }
 
 fn submit(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {

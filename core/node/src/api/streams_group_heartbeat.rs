@@ -153,8 +153,14 @@ fn creatable(topic: &InternalTopic) -> CreatableTopic {
 }
 
 fn note_creation(beat: &mut StreamsHeartbeatResult, result: CommandResult, shortens_heartbeats: bool) {
-    // A command that has failed as a whole may still take effect. The next heartbeat finds out.
-    let CommandResult::CreatedTopics(outcomes) = result else { return };
+    let outcomes = match result {
+        CommandResult::CreatedTopics(outcomes) => outcomes,
+        CommandResult::Failed(ItemError { code: ErrorCode::PolicyViolation, message }) => {
+            return explain(beat, &format!("Creation failed: {message}"));
+        }
+        // After another failure the command may still take effect. The next heartbeat finds out.
+        _ => return,
+    };
     let failures = outcomes.into_iter().filter_map(|(name, outcome)| match outcome {
         // Another member was faster.
         Ok(_) | Err(ItemError { code: ErrorCode::TopicAlreadyExists, .. }) => None,

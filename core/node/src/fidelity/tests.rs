@@ -51,6 +51,13 @@ fn alter(admin: &mut Admin, kind: i8, name: &str, key: &str, value: &str) -> i16
     admin.request(1, &request).responses[0].error_code
 }
 
+/// Validates the creation of a small topic together with `other`, and returns the small one's error code.
+fn code_beside(admin: &mut Admin, other: CreatableTopic) -> i16 {
+    let request = m::CreateTopicsRequest::default().with_topics(vec![new_topic("small"), other]);
+    let results = admin.request(7, &request.with_validate_only(true)).topics;
+    results.iter().find(|result| result.name.as_str() == "small").unwrap().error_code
+}
+
 /// Sends each request that changes topics with a timeout of 0, and returns the error codes. The topic `t` exists.
 fn codes_without_a_timeout(admin: &mut Admin) -> [i16; 5] {
     let creation = m::CreateTopicsRequest::default().with_topics(vec![new_topic("other")]);
@@ -125,10 +132,10 @@ fn acts_like_kafka(admin: &mut Admin, difference: Difference) -> bool {
             let response = admin.request(0, &m::AlterUserScramCredentialsRequest::default().with_upsertions(both));
             response.results[0].error_code == ErrorCode::DuplicateResource.code()
         }
-        Difference::HugeCreation => {
-            let topics = vec![new_topic("a").with_replication_factor(1), new_topic("b").with_num_partitions(9_998)];
-            let request = m::CreateTopicsRequest::default().with_topics(topics).with_validate_only(true);
-            admin.request(7, &request).topics.iter().all(|one| one.error_code == ErrorCode::PolicyViolation.code())
+        Difference::HugeChange => {
+            create(admin, &[]);
+            assert_eq!(code_beside(admin, new_topic("t").with_num_partitions(9_999)), 0, "t exists");
+            code_beside(admin, new_topic("b").with_num_partitions(9_998)) == ErrorCode::PolicyViolation.code()
         }
         Difference::ZeroTimeout => {
             create(admin, &[]);
@@ -214,6 +221,19 @@ fn a_strict_broker_lists_only_the_keys_that_it_accepts() {
         let described = admin.request(4, &m::DescribeConfigsRequest::default().with_resources(vec![resource]));
         assert_eq!(described.results[0].configs.iter().any(|row| row.name.as_str() == "ack.policy"), !is_strict);
     }
+}
+
+#[test]
+fn a_strict_broker_limits_the_settings_and_the_deletions_of_a_request() {
+    let mut admin = broker(&Fidelity::of_dev(true, &[]));
+    let names = || (0..=MAX_CHANGES).map(|number| format!("n{number}"));
+    let config = AlterableConfig::default().with_name(text("retention.ms")).with_value(Some(text("1")));
+    let resource = AlterConfigsResource::default().with_resource_type(2).with_configs(vec![config]);
+    let resources = names().map(|name| resource.clone().with_resource_name(text(&name))).collect();
+    let altered = admin.request(1, &m::IncrementalAlterConfigsRequest::default().with_resources(resources));
+    assert_eq!(altered.responses[0].error_code, ErrorCode::PolicyViolation.code());
+    let deletion = m::DeleteTopicsRequest::default().with_topic_names(names().map(|name| topic(&name)).collect());
+    assert_eq!(admin.request(5, &deletion).responses[0].error_code, ErrorCode::PolicyViolation.code());
 }
 
 #[test]

@@ -118,6 +118,20 @@ fn a_strict_broker_refuses_an_internal_topic_that_kafka_refuses() {
 }
 
 #[test]
+fn a_strict_broker_refuses_more_internal_topics_than_kafka_creates_at_once() {
+    let mut apis = GroupApis::in_world(World::with_fidelity(1, &[], Fidelity::of_dev(true, &[])));
+    apis.create_offsets_topic();
+    apis.world.finalize();
+    let wide = TopicInfo::default().with_name(topic("wide")).with_partitions(10_000);
+    let writer = counting().with_repartition_sink_topics(vec![topic("wide")]);
+    let reader = Subtopology::default().with_subtopology_id(string("1")).with_repartition_source_topics(vec![wide]);
+    let topology = Topology::default().with_subtopologies(vec![writer, reader]);
+    let joined = apis.ask(0, &joining(counting()).with_topology(Some(topology)));
+    assert!(details(&joined).concat().contains("Creation failed: The request is refused"), "{joined:?}");
+    assert!(apis.world.shared.directory.image().topic("log").is_none());
+}
+
+#[test]
 fn streams_groups_can_be_switched_off() {
     let mut apis = finalized(&[("group.coordinator.rebalance.protocols", "classic,consumer")]);
     assert_eq!(apis.ask(0, &joining(counting())).error_code, ErrorCode::UnsupportedVersion.code());
