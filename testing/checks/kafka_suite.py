@@ -107,6 +107,8 @@ def jvm_command(options: argparse.Namespace, out: Path) -> list[str]:
     }
     [mockito] = jars.glob("mockito-core-*.jar")
     java = ["java", "-ea", "-Xmx1g", "-Xss4m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+    # The harness uses a second maker of mocks. An assertion in Mockito then fails in some JVMs, also without a broker.
+    java += ["-da:org.mockito..."]
     java += [f"-javaagent:{mockito}", *(f"-D{key}={value}" for key, value in properties.items()), "-cp", path]
     arguments = [str(HERE / "classes.tsv"), options.filter, str(out / "left-out")]
     return [*isolated(out / "tmp"), *java, "suite.Runner", *arguments]
