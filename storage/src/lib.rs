@@ -17,6 +17,7 @@ mod disk;
 mod epoch_cache;
 mod error;
 mod failure;
+mod flush_helpers;
 mod flush_work;
 mod flusher;
 mod index;

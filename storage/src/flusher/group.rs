@@ -1,15 +1,14 @@
 //! The group commit: one thread takes every waiting flush job, makes their files durable together, and answers them.
 //!
 //! While one group is being flushed, jobs queue up for the next. Higher load therefore means larger groups, not more
-//! flushes. The small appends of a group go to the shared journal. The other files are flushed one by one, spread over
-//! the helper threads.
+//! flushes. The small appends of a group go to the shared journal. The helper threads write back and flush the other
+//! files.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
@@ -19,7 +18,8 @@ use super::queues::{FlushMessage, Gate};
 use super::sleep::receive;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
-use crate::disk::{DiskError, FileRef};
+use crate::disk::DiskError;
+use crate::flush_helpers::Helpers;
 use crate::flush_work::FlushWork;
 use crate::shared_journal::SharedJournal;
 
@@ -28,9 +28,6 @@ use crate::shared_journal::SharedJournal;
 /// A power loss may lose them until then, and recovery would take corruption in their records for a torn write.
 /// Flushing the WAL after every group would avoid that, but cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
-/// file itself.
-const MAX_TASKS: usize = 1024;
 /// After a group of so many logs the thread yields before it sleeps, so that the arbiters fill the next one.
 const BUSY_GROUP: usize = 4;
 
@@ -100,9 +97,9 @@ impl GroupCommit {
     fn flush(&mut self, group: &[Job]) -> Result<(), DiskError> {
         let start = Instant::now();
         let works: Vec<_> = group.iter().map(|(partition, work, _)| (*partition, work)).collect();
-        let result = self.journal.flush_group(&works, |files| {
+        let result = self.journal.flush_group_with(&self.helpers, &works, |files| {
             StorageStats::add(&self.stats.grouped_files, files.len());
-            self.helpers.flush(files)
+            self.helpers.flush(files.iter()).into_iter().collect()
         });
         let took = start.elapsed();
         StorageStats::add(&self.stats.flush_micros, usize::try_from(took.as_micros()).unwrap_or(usize::MAX));
@@ -133,63 +130,5 @@ impl GroupCommit {
             Ok(()) => self.wal.record_flushed(ends),
             Err(error) => self.wal.record_failed(&ends, &error),
         }
-    }
-}
-
-/// Helper threads that flush files in parallel. They exit when this value is dropped.
-pub(super) struct Helpers {
-    tasks: Sender<FileRef>,
-    /// Files waiting to be flushed. The group commit thread takes from this queue too.
-    waiting: Receiver<FileRef>,
-    results: Receiver<Result<(), DiskError>>,
-}
-
-impl Helpers {
-    /// Creates the channels and one closure per helper thread. The caller spawns the threads.
-    pub(super) fn new(threads: usize) -> (Self, Vec<impl FnOnce() + Send + 'static>) {
-        let (tasks, waiting) = bounded::<FileRef>(MAX_TASKS);
-        let (report, results) = bounded(MAX_TASKS);
-        let worker = |_| {
-            let waiting = waiting.clone();
-            let report = report.clone();
-            move || {
-                while let Ok(file) = receive(&waiting, None) {
-                    if report.send(file.flush()).is_err() {
-                        return;
-                    }
-                }
-            }
-        };
-        let workers = (0..threads).map(worker).collect();
-        (Self { tasks, waiting, results }, workers)
-    }
-
-    /// Flushes every file, on this thread and on the helpers. Returns the first failure.
-    fn flush(&self, files: &[FileRef]) -> Result<(), DiskError> {
-        let Some((first, others)) = files.split_first() else { return Ok(()) };
-        let mut outcome = Ok(());
-        let mut delegated = 0;
-        for file in others {
-            match self.tasks.try_send(Arc::clone(file)) {
-                Ok(()) => delegated += 1,
-                Err(_) => {
-                    let result = file.flush();
-                    outcome = outcome.and(result);
-                }
-            }
-        }
-        let result = first.flush();
-        outcome = outcome.and(result);
-        for _ in 0..delegated {
-            let result = match self.waiting.try_recv() {
-                Ok(file) => file.flush(),
-                Err(_) => receive(&self.results, None).unwrap_or_else(|_| {
-                    let error = io::Error::other("a flush thread has ended");
-                    Err(DiskError::io(first.path(), "fdatasync", error))
-                }),
-            };
-            outcome = outcome.and(result);
-        }
-        outcome
     }
 }

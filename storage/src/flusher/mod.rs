@@ -3,7 +3,7 @@
 //! | thread | does | queue |
 //! |---|---|---|
 //! | `flush` and its helpers | group commit: flushes the files of many partitions together | [`StorageHandle::flush`] |
-//! | `checkpoint` | flushes the segments that the shared journal has stood in for; writes idle write buffers | woken by `flush` |
+//! | `checkpoint` and its helpers | flushes the segments that the shared journal has stood in for; writes idle write buffers | woken by `flush` |
 //! | `wal` | writes and flushes the write-ahead log | [`StorageHandle::write_wal`] |
 //! | `disk` | slow work that something waits for: preallocation, reads of uncached data | [`StorageHandle::run`] |
 //! | `background` | work that nothing waits for: finishing sealed segments, removal of files | the same, by the kind of the job |

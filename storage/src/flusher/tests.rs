@@ -5,6 +5,7 @@ mod full_disk;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -12,14 +13,17 @@ use millrace_types::{DirectoryId, Offset, TopicId, TopicPartition};
 use smallvec::smallvec;
 use uuid::Uuid;
 
-use super::threads::BACKGROUND_THREADS;
+use super::threads::{BACKGROUND_THREADS, start_helpers};
 use super::*;
 use crate::disk::{CrashKind, Disk, DiskError, Fault, FaultPlan, File, FileRef, Operation, RealDisk, SimDisk};
 use crate::flush_work::FlushWork;
 use crate::journal::JournalOptions;
 use crate::wal::{self, NewStart, Wal};
 
-/// A file whose `flush` signals `began` and then blocks until the test sends on `go`.
+/// A test fails, instead of hanging, if a thread has not begun its work after this time.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A file whose `flush` and `write_back` signal `began` and then block until the test sends on `go`.
 #[derive(Debug)]
 struct Gated {
     inner: FileRef,
@@ -53,6 +57,10 @@ impl File for Gated {
         self.began.send(()).unwrap();
         self.go.recv().unwrap();
         self.inner.flush()
+    }
+    fn write_back(&self, _: Range<u64>) {
+        self.began.send(()).unwrap();
+        self.go.recv().unwrap();
     }
     fn warm(&self, range: Range<u64>) -> Result<(), DiskError> {
         self.inner.warm(range)
@@ -218,6 +226,55 @@ fn each_file_of_a_large_group_is_flushed() {
 }
 
 #[test]
+fn the_files_of_a_group_are_flushed_side_by_side() {
+    let stage = Stage::new(StorageOptions { flush_threads: 4, ..StorageOptions::default() });
+    stage.flush(0, 1, stage.gated_file("gate"));
+    stage.began.recv().unwrap();
+    for partition in 1..=4 {
+        stage.flush(partition, 1, stage.gated_file(&partition.to_string()));
+    }
+    stage.go.send(()).unwrap();
+    stage.outcome().1.unwrap();
+    for _ in 0..4 {
+        stage.began.recv_timeout(PATIENCE).expect("no flush waits for another");
+    }
+    assert!(stage.outcomes.is_empty());
+    for _ in 0..4 {
+        stage.go.send(()).unwrap();
+    }
+    for _ in 0..4 {
+        stage.outcome().1.unwrap();
+    }
+}
+
+#[test]
+fn helpers_start_many_write_backs_while_their_caller_goes_on() {
+    let stage = Stage::new(StorageOptions::default());
+    let helpers = start_helpers("helper", 2, &mut Vec::new()).unwrap();
+    let files: Vec<FileRef> = (0..8).map(|number| stage.gated_file(&number.to_string())).collect();
+    let write_backs = helpers.write_back(files.iter());
+    for _ in 0..2 {
+        stage.began.recv_timeout(PATIENCE).expect("each helper has begun one");
+    }
+    for _ in &files {
+        stage.go.send(()).unwrap();
+    }
+    write_backs.wait();
+    assert_eq!(stage.began.len(), 6);
+}
+
+#[test]
+fn helpers_report_a_failed_flush_for_its_own_file() {
+    let stage = Stage::new(StorageOptions::default());
+    let helpers = start_helpers("helper", 4, &mut Vec::new()).unwrap();
+    let files: Vec<FileRef> = (0..10).map(|number| stage.dirty_file(&format!("file {number}"))).collect();
+    stage.disk.inject(Fault::new(Operation::Flush, 1).on("file 7"));
+    let outcomes = helpers.flush(files.iter());
+    let failed: Vec<usize> = (0..files.len()).filter(|at| outcomes[*at].is_err()).collect();
+    assert_eq!(failed, [7]);
+}
+
+#[test]
 fn a_failed_flush_is_reported_to_its_whole_group_and_to_no_other() {
     let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
@@ -289,7 +346,7 @@ fn a_flushed_offset_becomes_durable_although_nothing_else_is_written() {
     let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 7, stage.dirty_file("f"));
     stage.outcome().1.unwrap();
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    let deadline = std::time::Instant::now() + Duration::from_secs(30);
     // A power loss keeps unflushed pages at random, so one of them proves nothing.
     while (0..32).any(|_| stage.flushed(0) != Some(7)) {
         assert!(std::time::Instant::now() < deadline, "the write-ahead log is never flushed");

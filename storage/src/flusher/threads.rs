@@ -11,7 +11,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use parking_lot::Mutex;
 
 use super::cost::Costs;
-use super::group::{GroupCommit, Helpers};
+use super::group::GroupCommit;
 use super::handle::StorageHandle;
 use super::job::StorageJob;
 use super::queues::{Gate, JobMessage, Queues, RunningThreads};
@@ -19,12 +19,16 @@ use super::sleep::receive;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::DiskError;
+use crate::flush_helpers::Helpers;
 use crate::shared_journal::SharedJournal;
 use crate::wal::Wal;
 
 /// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
 /// second thread can preallocate the next segment of a fast-growing log.
 pub(super) const BACKGROUND_THREADS: usize = 2;
+
+/// The most helpers of the checkpoints. They are apart from those of the group commit, so that no flush waits for them.
+const CHECKPOINT_HELPERS: usize = 4;
 
 /// The time between two searches for write buffers that have had no append.
 const BUFFER_IDLE: Duration = Duration::from_secs(1);
@@ -75,14 +79,13 @@ impl StorageThreads {
         let stats = Arc::new(StorageStats::default());
         let shared_wal = Arc::new(SharedWal::new(wal, wake, Arc::clone(&stats)));
 
-        let (helpers, workers) = Helpers::new(options.flush_threads.saturating_sub(1));
         let mut flush = Vec::new();
-        for (number, worker) in workers.into_iter().enumerate() {
-            flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
-        }
+        let helper_count = options.flush_threads.saturating_sub(1);
+        let helpers = start_helpers("flush", helper_count, &mut flush)?;
+        let checkpoint_helpers = start_helpers("checkpoint", helper_count.min(CHECKPOINT_HELPERS), &mut flush)?;
         let (checkpoint, due) = bounded(1);
         let journal = options.journal.clone();
-        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
+        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal, &checkpoint_helpers))?);
         let group = GroupCommit {
             queue: flush_queue,
             gate: Arc::clone(&gate),
@@ -133,13 +136,27 @@ impl StorageThreads {
     }
 }
 
-fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
+/// Starts `count` helpers, which are named `NAME-1` and so on, and adds them to `threads`.
+pub(super) fn start_helpers(name: &str, count: usize, threads: &mut Vec<JoinHandle<()>>) -> io::Result<Helpers> {
+    let (helpers, queue) = Helpers::new(count);
+    for number in 1..=count {
+        let queue = queue.clone();
+        threads.push(spawn(&format!("{name}-{number}"), move || {
+            while let Ok(invitation) = receive(&queue, None) {
+                invitation.accept();
+            }
+        })?);
+    }
+    Ok(helpers)
+}
+
+fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal, helpers: &Helpers) {
     let mut idle_at = Instant::now() + BUFFER_IDLE;
     loop {
         match due.recv_deadline(idle_at) {
             // A wake-up may be older than the last checkpoint.
             Ok(()) if journal.is_checkpoint_due() => {
-                if let Err(error) = journal.checkpoint() {
+                if let Err(error) = journal.checkpoint_with(helpers) {
                     tracing::error!(%error, "cannot empty the shared journal; will retry");
                 }
             }

@@ -22,6 +22,7 @@ use super::entry::Entry;
 use super::examine::file_path;
 use super::{Inner, JOURNAL_DIR, SharedJournal};
 use crate::disk::{DiskError, FileRef};
+use crate::flush_helpers::Helpers;
 use crate::journal::{ReusedFile, Soundness, read_reused};
 
 /// So many segments are written back together. More would make the flushes of the journal wait longer.
@@ -59,7 +60,12 @@ impl SharedJournal {
     /// # Errors
     /// The entries cannot be dropped. A later call tries again.
     pub fn checkpoint(&self) -> Result<(), DiskError> {
-        self.0.as_ref().map_or(Ok(()), |inner| inner.checkpoint(&mut inner.spare.lock(), true))
+        self.checkpoint_with(&Helpers::default())
+    }
+
+    /// As [`Self::checkpoint`], with `helpers` for the segments.
+    pub(crate) fn checkpoint_with(&self, helpers: &Helpers) -> Result<(), DiskError> {
+        self.0.as_ref().map_or(Ok(()), |inner| inner.checkpoint(&mut inner.spare.lock(), true, helpers))
     }
 
     /// Makes sure that no segment of `partition` that begins below `below` has entries, by a checkpoint if necessary.
@@ -76,7 +82,7 @@ impl SharedJournal {
             let mut spare = inner.spare.lock();
             // The checkpoint that had the lock may have dropped them.
             if has_entries() {
-                inner.checkpoint(&mut spare, true)?;
+                inner.checkpoint(&mut spare, true, &Helpers::default())?;
             }
         }
         let kept =
@@ -92,18 +98,18 @@ impl SharedJournal {
         let Some(inner) = &self.0 else { return Ok(()) };
         let replayed = inner.resume_replay(|_| true);
         let mut spare = inner.spare.lock();
-        inner.checkpoint(&mut spare, false)?;
+        inner.checkpoint(&mut spare, false, &Helpers::default())?;
         spare.ready.take().map_or(Ok(()), |empty| inner.remove(empty.file().path()))?;
         inner.held.lock().failed.values().next().map_or(replayed, |error| Err(error.clone()))
     }
 }
 
 impl Inner {
-    fn checkpoint(&self, spare: &mut SpareFile, goes_on: bool) -> Result<(), DiskError> {
-        let done = self.finish(spare).and_then(|()| {
+    fn checkpoint(&self, spare: &mut SpareFile, goes_on: bool, helpers: &Helpers) -> Result<(), DiskError> {
+        let done = self.finish(spare, helpers).and_then(|()| {
             let next = if goes_on { self.next_file(spare) } else { None };
             self.switch(next, spare);
-            self.finish(spare)
+            self.finish(spare, helpers)
         });
         done.inspect_err(|_| self.current.lock().pause = PAUSE)
     }
@@ -149,10 +155,10 @@ impl Inner {
     }
 
     /// Flushes the segments of the closed file, and empties it.
-    fn finish(&self, spare: &mut SpareFile) -> Result<(), DiskError> {
+    fn finish(&self, spare: &mut SpareFile, helpers: &Helpers) -> Result<(), DiskError> {
         let Some((mut closed, is_sound)) = spare.closed.take() else { return Ok(()) };
         let files = self.held.lock().closed.iter().map(|(key, (file, _))| (key.0, file.clone())).collect::<Vec<_>>();
-        let failed = flush_segments(&files);
+        let failed = flush_segments(&files, helpers);
         let has_failed = {
             let mut held = self.held.lock();
             held.failed.extend(failed);
@@ -210,15 +216,16 @@ impl Inner {
 
 /// Flushes the files of segments, and returns the logs for which that has failed.
 #[mutation(CheckpointWithoutFlush => BTreeMap::new())]
-pub(super) fn flush_segments(files: &[(TopicPartition, FileRef)]) -> BTreeMap<TopicPartition, DiskError> {
+pub(super) fn flush_segments(
+    files: &[(TopicPartition, FileRef)],
+    helpers: &Helpers,
+) -> BTreeMap<TopicPartition, DiskError> {
     let mut failed = BTreeMap::new();
     for some in files.chunks(AT_ONCE) {
-        // Writes that are under way together share one commit of the filesystem's journal.
-        for (_, file) in some {
-            file.write_back(0..file.len());
-        }
-        for (partition, file) in some {
-            if let Err(error) = file.flush() {
+        let files = some.iter().map(|(_, file)| file);
+        helpers.write_back(files.clone()).wait();
+        for ((partition, _), outcome) in some.iter().zip(helpers.flush(files)) {
+            if let Err(error) = outcome {
                 tracing::error!(%partition, %error, "cannot write a segment back; the shared journal keeps its records");
                 failed.insert(*partition, error);
             }

@@ -21,6 +21,7 @@ use millrace_types::{Offset, TopicPartition};
 use super::entry::HEAD;
 use super::{Inner, SharedJournal};
 use crate::disk::{DiskError, FileRef};
+use crate::flush_helpers::Helpers;
 use crate::flush_work::FlushWork;
 use crate::journal::ReusedFile;
 
@@ -58,7 +59,17 @@ impl SharedJournal {
         group: &[Job<'_>],
         flush: impl FnOnce(&[FileRef]) -> Result<(), DiskError>,
     ) -> Result<(), DiskError> {
-        let own = self.0.as_ref().map_or_else(|| group.to_vec(), |inner| inner.commit(group));
+        self.flush_group_with(&Helpers::default(), group, flush)
+    }
+
+    /// As [`Self::flush_group`]. The `helpers` start the write-back of the files while this thread writes the journal.
+    pub(crate) fn flush_group_with(
+        &self,
+        helpers: &Helpers,
+        group: &[Job<'_>],
+        flush: impl FnOnce(&[FileRef]) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let own = self.0.as_ref().map_or_else(|| group.to_vec(), |inner| inner.commit(group, helpers));
         let mut files: Vec<FileRef> = own.iter().flat_map(|(_, work)| work.files.iter().cloned()).collect();
         files.dedup_by(|one, other| Arc::ptr_eq(one, other));
         if files.is_empty() {
@@ -81,23 +92,23 @@ impl SharedJournal {
 
 impl Inner {
     /// Writes the entries of `group` that fit, and returns the jobs that must flush their own files.
-    fn commit<'a>(&self, group: &[Job<'a>]) -> Vec<Job<'a>> {
+    fn commit<'a>(&self, group: &[Job<'a>], helpers: &Helpers) -> Vec<Job<'a>> {
         let mut current = self.current.lock();
         let ActiveFile { file, is_broken, refused, pause, buffer } = &mut *current;
         *pause = pause.saturating_sub(1);
         let mut file = if *is_broken { None } else { file.as_mut() };
         let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);
         *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
-        // Writes that are under way together share one commit of the filesystem's journal, and overlap with the entries'.
-        if own.len() + usize::from(!buffer.is_empty()) > 1 {
-            for file in own.iter().flat_map(|(_, work)| &work.files) {
-                file.write_back(0..file.len());
-            }
-        }
+        // A file gains from an early write-back only if that overlaps with other writes.
+        let overlaps = own.len() > usize::from(buffer.is_empty());
+        let write_backs = overlaps.then(|| helpers.write_back(own.iter().flat_map(|(_, work)| &work.files)));
         let committed = match file {
             Some(file) if !buffer.is_empty() => file.commit(buffer),
             _ => Ok(()),
         };
+        if let Some(write_backs) = write_backs {
+            write_backs.wait();
+        }
         self.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         buffer.clear();
         buffer.shrink_to(KEPT_BUFFER);

@@ -9,6 +9,7 @@ use super::Inner;
 use super::checkpoint::flush_segments;
 use super::entry::Entry;
 use crate::disk::{DiskError, FileRef};
+use crate::flush_helpers::Helpers;
 
 /// The files of the segments that have entries; `None` for a segment that was deleted.
 pub(super) type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
@@ -17,7 +18,7 @@ impl Inner {
     /// Flushes the segments that a replay has written, and notes the logs for which that fails.
     pub(super) fn flush_replayed(&self, opened: Opened) {
         let files: Vec<_> = opened.into_iter().filter_map(|((partition, _), file)| Some((partition, file?))).collect();
-        let failed = flush_segments(&files);
+        let failed = flush_segments(&files, &Helpers::default());
         self.held.lock().failed.extend(failed);
     }
 

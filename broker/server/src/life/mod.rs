@@ -4,6 +4,7 @@
 //!
 //! - `actix-rt`: the arbiters, `num.network.threads` of them.
 //! - `flush-0` and so on: `storage.flush.threads` threads that flush to the disk.
+//! - `checkpoint`, and up to 4 helpers: they flush the segments for which the shared journal has stood in.
 //! - `peers-1` and so on: replication, with one thread for every two arbiters, from 1 to 16.
 //! - `records`: searches and tails over HTTP, with one thread for every two CPUs, from 1 to 4.
 //! - `recovery`: up to 8 temporary threads that open logs.
