@@ -291,12 +291,11 @@ impl SocketEventQueue {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use millrace_node::wire::Frame;
 
     use super::*;
 
     fn write(connection: LinkId) -> SocketEffect {
-        SocketEffect::Write { connection, frame: Frame::from(Bytes::from_static(b"x")) }
+        SocketEffect::Write { connection, frame: Bytes::from_static(b"x").into() }
     }
 
     #[test]

@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use millrace_cluster::sessions::{
-    LinkId, MAX_FRAME, PeerEvent, SessionsEvent, UNREPORTED_BYTES, frame_size, is_keepalive, keepalive_frame,
+    IncomingFrame, LinkId, MAX_FRAME, OutgoingFrame, PeerEvent, SessionsEvent, UNREPORTED_BYTES, frame_size,
+    is_keepalive, keepalive_frame,
 };
-use millrace_node::wire::Frame;
 use millrace_types::BrokerId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -69,7 +69,7 @@ enum CloseRequest {
 pub(super) struct Link {
     pub(super) id: LinkId,
     broker: BrokerId,
-    out: RefCell<VecDeque<Frame>>,
+    out: RefCell<VecDeque<OutgoingFrame>>,
     keepalive: Cell<Option<Duration>>,
     end: Cell<CloseRequest>,
     /// Wakes the writer when a frame is queued or an end is requested.
@@ -97,7 +97,7 @@ impl Link {
     }
 
     /// Queues a frame to be sent after the earlier ones.
-    pub(super) fn write(&self, frame: Frame) {
+    pub(super) fn write(&self, frame: OutgoingFrame) {
         if self.end.get() == CloseRequest::Open {
             self.out.borrow_mut().push_back(frame);
             self.changed.notify_one();
@@ -201,13 +201,13 @@ impl Link {
         }
     }
 
-    /// Moves only a few queued frames into `chunks` at a time, so that a keepalive can be sent in between.
+    /// Seals only a few queued frames into `chunks` at a time, so that a keepalive can be sent in between.
     fn next_chunks(&self, chunks: &mut VecDeque<Bytes>) {
         let mut out = self.out.borrow_mut();
         let mut bytes = 0;
-        while let Some(frame) = out.front().filter(|frame| bytes == 0 || bytes + frame.len() <= KEEPALIVE_BYTES) {
-            bytes += frame.len();
-            chunks.extend(out.pop_front().into_iter().flat_map(Frame::into_chunks));
+        while let Some(frame) = out.pop_front_if(|frame| bytes == 0 || bytes + frame.size() <= KEEPALIVE_BYTES) {
+            bytes += frame.size();
+            chunks.extend(frame.seal().into_chunks());
         }
     }
 
@@ -231,7 +231,8 @@ impl Link {
                 }
                 greeted = true;
                 self.budget.room().await;
-                let charge = Some(self.budget.charge(frame.len()));
+                let frame = IncomingFrame::from(frame);
+                let charge = Some(self.budget.charge(frame.memory()));
                 let event = PeerEvent::Frame { connection: self.id, frame };
                 common.arrivals.push(SocketEvent { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
             }

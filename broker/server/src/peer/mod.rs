@@ -5,10 +5,10 @@
 //!                                -> SocketQueue -> | record threads | <-> channels with records
 //! ```
 //!
-//! `millrace_cluster::sessions` encodes and decodes the messages. This module splits incoming bytes into frames, writes
-//! outgoing frames in order, and sends keepalives. The threads do no partition work, so heavy load cannot delay
-//! keepalives and make the broker look dead (`docs/peer_protocol.md`, N5). They also encrypt and decrypt the frames,
-//! but leave TLS handshakes to another thread.
+//! `millrace_cluster::sessions` has the format of the frames. This module splits incoming bytes into frames and decodes
+//! them, seals and writes outgoing frames in order, and sends keepalives. The threads do no partition work, so heavy load
+//! cannot delay keepalives and make the broker look dead (`docs/peer_protocol.md`, N5). They also encrypt and decrypt the
+//! frames, but leave TLS handshakes to another thread.
 
 pub(crate) mod common;
 pub(crate) mod control;

@@ -239,7 +239,7 @@ impl Sessions {
     /// host.
     fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
         if let (PeerEvent::Frame { frame, .. }, Some(monitor)) = (&event, &mut self.monitor) {
-            monitor.carried(now, frame.len());
+            monitor.carried(now, frame.size);
         }
         let has_session = |this: &Self| this.peers.get(&broker).is_some_and(|peer| peer.session().is_some());
         let first = out.len();

@@ -8,8 +8,7 @@ use millrace_raft::{Envelope, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::ReplicaEvent;
 use millrace_types::{BrokerId, DirectoryId, Instant, TopicPartition};
 
-use crate::frame::Frame;
-use crate::sessions::codec::{PeerMessage, Refusal, StartId, SubsystemMessage};
+use crate::sessions::codec::{IncomingFrame, OutgoingFrame, PeerMessage, Refusal, StartId, SubsystemMessage};
 
 /// The id of a connection. The host assigns it, and never reuses it while the process runs.
 pub type LinkId = u64;
@@ -112,8 +111,8 @@ pub enum PeerEvent {
     Frame {
         /// The connection.
         connection: LinkId,
-        /// The frame, without its length prefix.
-        frame: Bytes,
+        /// The frame.
+        frame: IncomingFrame,
     },
     /// Part of a frame, or a keepalive, has arrived, which shows that the peer is alive.
     ///
@@ -271,8 +270,8 @@ pub enum SocketEffect {
     Write {
         /// The connection.
         connection: LinkId,
-        /// The frame, with its length prefix.
-        frame: Frame,
+        /// The frame.
+        frame: OutgoingFrame,
     },
     /// Send a keepalive at once and then at this interval, until the connection ends.
     Keepalives {

@@ -16,13 +16,13 @@
 //! 1. *Connections.* Open, read and write the sockets, and give each a [`LinkId`] that is never reused. Read the first
 //!    frame of an accepted connection, with a timeout and at most [`MAX_FIRST_FRAME`] bytes. Deliver it as
 //!    [`SessionsEvent::Accepted`].
-//! 2. *Frames.* Check each length prefix with [`frame_size`], and deliver the complete frame. A frame may arrive
-//!    slowly, so report received bytes as [`PeerEvent::Progress`] before the next event; they need not wake the core.
-//!    A keepalive ([`is_keepalive`]) may be reported as `Progress` too, except for a connection's first one. Deliver
-//!    every other frame: under overload, stop reading instead of dropping frames.
-//! 3. *Writes.* Write the frames of a connection in order. Report written bytes as [`PeerEvent::Written`]; at most
-//!    [`UNREPORTED_BYTES`] may stay unreported. Keep little unsent data in the kernel, because an urgent message waits
-//!    behind it.
+//! 2. *Frames.* Check each length prefix with [`frame_size`], and deliver the complete frame as an [`IncomingFrame`].
+//!    A frame may arrive slowly, so report received bytes as [`PeerEvent::Progress`] before the next event; they need
+//!    not wake the core. A keepalive ([`is_keepalive`]) may be reported as `Progress` too, except for a connection's
+//!    first one. Deliver every other frame: under overload, stop reading instead of dropping frames.
+//! 3. *Writes.* Seal and write the frames of a connection in order. Report written bytes as [`PeerEvent::Written`]; at
+//!    most [`UNREPORTED_BYTES`] may stay unreported. Keep little unsent data in the kernel, because an urgent message
+//!    waits behind it.
 //! 4. *Keepalives.* After [`SocketEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
 //!    between two frames, until the connection closes. Use a thread that waits neither for a disk nor for the core.
 //! 5. *Starts.* A start is the incarnation and nonce that identify one run of a broker. Append the peer's start from
@@ -51,9 +51,9 @@ mod wal_heartbeats;
 
 pub use self::core::Sessions;
 pub use codec::{
-    Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL, PROTOCOL, PeerFrame,
-    PeerMessage, PeerWireError, Refusal, StartId, Subsystem, SubsystemMessage, decode, frame_size, hello_frame,
-    is_keepalive, keepalive_frame, refused_frame,
+    Hello, IncomingFrame, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL,
+    OutgoingFrame, PROTOCOL, PeerFrame, PeerMessage, PeerWireError, Refusal, StartId, Subsystem, SubsystemMessage,
+    decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
 };
 pub(crate) use codec::{PeerFormat, discovery_body, discovery_frame, relay_body, relay_frame};
 pub use event::{

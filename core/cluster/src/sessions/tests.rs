@@ -134,12 +134,13 @@ impl Pair {
                 }
                 SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
-                    let bytes = frame.len();
+                    let bytes = frame.size();
                     let written = PeerEvent::Written { connection, bytes };
                     self.mailbox.push_back((side, SessionsEvent::Peer { broker: BrokerId(other), event: written }));
-                    let frame = frame.to_bytes().slice(LENGTH_LEN..);
+                    let frame = frame.seal().to_bytes().slice(LENGTH_LEN..);
+                    assert_eq!(LENGTH_LEN + frame.len(), bytes, "the size is known before the frame is sealed");
                     let greets = side == 1 && matches!(decode(frame.clone()), Ok(PeerFrame::Hello(_)));
-                    let event = PeerEvent::Frame { connection: there, frame: frame.clone() };
+                    let event = PeerEvent::Frame { connection: there, frame: frame.clone().into() };
                     let event = if greets {
                         SessionsEvent::Accepted { connection: there, frame }
                     } else {
@@ -164,7 +165,7 @@ impl Pair {
                 SessionsEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let frame = keepalive_frame(1).slice(LENGTH_LEN..);
-                    let event = PeerEvent::Frame { connection: there, frame };
+                    let event = PeerEvent::Frame { connection: there, frame: frame.into() };
                     self.mailbox.push_back((other, SessionsEvent::Peer { broker: BrokerId(side), event }));
                 }
                 SessionsEffect::Socket(SocketEffect::Close { .. })
@@ -357,7 +358,7 @@ fn an_unknown_broker_is_refused() {
     else {
         panic!("{out:?}")
     };
-    let answer = decode(frame.to_bytes().slice(LENGTH_LEN..)).expect("a frame");
+    let answer = decode(frame.clone().seal().to_bytes().slice(LENGTH_LEN..)).expect("a frame");
     assert!(matches!(answer, PeerFrame::HelloRefused(Refusal::Broker)), "{answer:?}");
     out.clear();
     for garbage in [&b""[..], b"garbage", &[0; 64]] {

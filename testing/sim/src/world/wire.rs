@@ -161,7 +161,7 @@ impl World {
             SocketEffect::Dial { broker, channel, attempt } => self.dial(at, process, broker, channel, attempt),
             SocketEffect::Write { connection: link, frame } => {
                 if let Some(side) = self.wires.side(link, process) {
-                    self.write_wire(link, side, frame.to_bytes().slice(4..));
+                    self.write_wire(link, side, frame.seal().to_bytes().slice(4..));
                 }
             }
             SocketEffect::Keepalives { connection: link, every } => {
@@ -331,7 +331,7 @@ impl World {
         let event = if first {
             SessionsEvent::Accepted { connection: link, frame }
         } else {
-            SessionsEvent::Peer { broker, event: PeerEvent::Frame { connection: link, frame } }
+            SessionsEvent::Peer { broker, event: PeerEvent::Frame { connection: link, frame: frame.into() } }
         };
         self.with_process(at, |process, port| process.notify_sessions(port, event));
     }

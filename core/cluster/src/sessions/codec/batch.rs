@@ -10,7 +10,7 @@ use crate::frame::Frame;
 const COUNT_AT: usize = CRC_END + 2;
 
 /// Messages that go into one frame.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Batch {
     heads: BytesMut,
     /// The records of each message that has any, with the position in `heads` at which they are inserted.
@@ -35,12 +35,17 @@ impl Batch {
         }
     }
 
+    /// The bytes of the finished frame.
+    pub(super) fn size(&self) -> usize {
+        self.heads.len() + self.records_len
+    }
+
     /// Completes the frame and returns it with its length prefix.
     pub(crate) fn finish(mut self) -> Frame {
         for (place, byte) in self.heads.iter_mut().skip(COUNT_AT).zip(self.count.to_be_bytes()) {
             *place = byte;
         }
-        let length = self.heads.len() + self.records_len - LENGTH_LEN;
+        let length = self.size() - LENGTH_LEN;
         let sum = checksum(self.checksummed_bytes());
         seal(&mut self.heads, length, sum);
         let mut heads = self.heads.freeze();

@@ -10,6 +10,7 @@ mod frame;
 mod fuzz;
 #[cfg(test)]
 mod generate;
+mod handover;
 mod hello;
 mod message;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use frame::{
     Subsystem, SubsystemMessage, decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
 };
 pub(crate) use frame::{discovery_body, discovery_frame, piece_frame, relay_body, relay_frame};
+pub use handover::{IncomingFrame, OutgoingFrame};
 pub use hello::{Hello, MAX_STARTS, Refusal, StartId};
 pub use message::PeerMessage;
 pub(crate) use message::{Encoded, encode_message};

@@ -6,7 +6,7 @@ use millrace_types::Instant;
 use super::output::Output;
 use super::pieces::PIECE_CHANNEL;
 use super::state::Peer;
-use crate::frame::Frame;
+use crate::sessions::codec::OutgoingFrame;
 use crate::sessions::event::{LinkId, SocketEffect};
 
 impl Peer {
@@ -26,21 +26,21 @@ impl Peer {
             }
             let Some(connection) = link.open() else { return };
             if let Some(frame) = link.queue.pop_subsystem_message() {
-                self.write(channel, connection, Frame::from(frame), out);
+                self.write(channel, connection, frame.into(), out);
                 continue;
             }
             // Replicas and calls take turns, so that neither can keep the other from the connection.
             let may_call = channel == PIECE_CHANNEL && (self.is_turn_of_calls || link.queue.is_empty());
             if let Some(frame) = may_call.then(|| self.pieces.pop()).flatten() {
                 self.is_turn_of_calls = false;
-                self.write(channel, connection, Frame::from(frame), out);
+                self.write(channel, connection, frame.into(), out);
                 continue;
             }
             let Some(batch) = link.queue.fill(&self.settings) else { return };
             self.is_turn_of_calls |= channel == PIECE_CHANNEL;
-            let frame = batch.finish();
+            let frame = OutgoingFrame::of_batch(batch);
             if channel == self.catch_up_channel() {
-                self.quota.spend(now, frame.len(), self.settings.catch_up_rate);
+                self.quota.spend(now, frame.size(), self.settings.catch_up_rate);
             }
             self.write(channel, connection, frame, out);
         }
@@ -66,10 +66,10 @@ impl Peer {
         channel == self.catch_up_channel()
     }
 
-    pub(super) fn write(&mut self, channel: u8, connection: LinkId, frame: Frame, out: &mut Output<'_>) {
+    pub(super) fn write(&mut self, channel: u8, connection: LinkId, frame: OutgoingFrame, out: &mut Output<'_>) {
         if let Some(link) = self.link(channel) {
-            link.unwritten += frame.len();
-            link.responses.wrote(frame.len(), link.queue.len());
+            link.unwritten += frame.size();
+            link.responses.wrote(frame.size(), link.queue.len());
         }
         out.push(SocketEffect::Write { connection, frame }.into());
     }

@@ -8,7 +8,6 @@ use super::known_starts::is_restored_since;
 use super::link::LinkState;
 use super::output::Output;
 use super::state::{Peer, Remote};
-use crate::frame::Frame;
 use crate::sessions::codec::{Hello, OLDEST_PROTOCOL, PROTOCOL, Refusal, hello_frame, refused_frame};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect, StoredStart};
 
@@ -94,7 +93,7 @@ impl Peer {
                 }
             }
             Err(reason) => {
-                out.push(SocketEffect::Write { connection, frame: Frame::from(refused_frame(reason)) }.into());
+                out.push(SocketEffect::Write { connection, frame: refused_frame(reason).into() }.into());
                 self.note_refusal(false, reason, out);
                 self.lose(now, channel, "the peer's hello was refused", true, out);
                 self.end_cloned(now, hello, reason, out);
@@ -168,7 +167,7 @@ impl Peer {
 
     fn refuse(&mut self, now: Instant, connection: LinkId, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         self.note_refusal(false, reason, out);
-        out.push(SocketEffect::Write { connection, frame: Frame::from(refused_frame(reason)) }.into());
+        out.push(SocketEffect::Write { connection, frame: refused_frame(reason).into() }.into());
         out.push(SocketEffect::Close { connection, why: "the hello was refused" }.into());
         self.end_cloned(now, hello, reason, out);
     }
@@ -205,7 +204,7 @@ impl Peer {
             channels: self.channels(),
             attempt: link.attempt,
         };
-        self.write(channel, connection, Frame::from(hello_frame(&hello)), out);
+        self.write(channel, connection, hello_frame(&hello).into(), out);
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
 
@@ -12,7 +11,7 @@ use super::output::Output;
 use super::pieces::PIECE_CHANNEL;
 use super::responses::Responses;
 use super::state::Peer;
-use crate::sessions::codec::{PeerFrame, Subsystem, SubsystemMessage, decode};
+use crate::sessions::codec::{IncomingFrame, PeerFrame, Subsystem, SubsystemMessage};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
@@ -191,9 +190,9 @@ impl Peer {
     }
 
     /// Handles a received frame. Frames of a replaced or closed connection are dropped.
-    pub(super) fn frame(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Output<'_>) {
+    pub(super) fn frame(&mut self, now: Instant, connection: LinkId, frame: IncomingFrame, out: &mut Output<'_>) {
         let Some(channel) = self.channel_of_connection(connection) else { return };
-        let frame = match decode(frame) {
+        let frame = match frame.decoded {
             Ok(frame) => frame,
             Err(error) => {
                 tracing::warn!(broker = %self.broker, shard = channel, %error, "closing a peer connection: malformed frame");

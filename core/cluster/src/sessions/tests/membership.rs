@@ -57,7 +57,7 @@ fn step(side: &mut Side, event: SessionsEvent) -> Vec<SessionsEffect> {
 fn greeted(protocol: u16) -> Side {
     let mut side = Side::new(2, 1);
     step(&mut side, hello(1, 2, protocol));
-    let keepalive = PeerEvent::Frame { connection: 9, frame: keepalive_frame(1).slice(LENGTH_LEN..) };
+    let keepalive = PeerEvent::Frame { connection: 9, frame: keepalive_frame(1).slice(LENGTH_LEN..).into() };
     for event in [PeerEvent::Remembered { token: 1 }, keepalive] {
         step(&mut side, SessionsEvent::Peer { broker: BrokerId(1), event });
     }

@@ -23,11 +23,11 @@ fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> SessionsEvent {
             hello.starts.extend(bytes.iter().map(|byte| StartId { incarnation: u64::from(*byte), nonce: 1 }));
             return accepted(connection, &hello);
         }
-        4 => PeerEvent::Frame { connection, frame: Bytes::copy_from_slice(bytes) },
-        5 => PeerEvent::Frame { connection, frame: sealed(1, 3, &[0; 8]) },
+        4 => PeerEvent::Frame { connection, frame: Bytes::copy_from_slice(bytes).into() },
+        5 => PeerEvent::Frame { connection, frame: sealed(1, 3, &[0; 8]).into() },
         6 => PeerEvent::Written { connection, bytes: bytes.len() },
         7 => PeerEvent::Progress { connection, at: Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64) },
-        _ => PeerEvent::Frame { connection, frame: sealed(1, 1 + number % 4, bytes) },
+        _ => PeerEvent::Frame { connection, frame: sealed(1, 1 + number % 4, bytes).into() },
     };
     io_event(side, event)
 }

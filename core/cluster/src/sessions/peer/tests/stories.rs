@@ -100,7 +100,7 @@ impl Story {
     }
 
     fn keepalive(&mut self, connection: LinkId) -> Vec<SessionsEffect> {
-        self.io(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..) })
+        self.io(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..).into() })
     }
 
     /// Reports received bytes without a complete frame.
@@ -122,7 +122,7 @@ impl Story {
 fn frames(effects: &[SessionsEffect]) -> Vec<(LinkId, PeerFrame)> {
     let written = effects.iter().filter_map(|effect| match effect {
         SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
-            Some((*connection, frame.to_bytes().slice(LENGTH_LEN..)))
+            Some((*connection, frame.clone().seal().to_bytes().slice(LENGTH_LEN..)))
         }
         _ => None,
     });
@@ -158,7 +158,7 @@ fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
     let effects = story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     assert!(matches!(frames(&effects)[..], [(7, PeerFrame::Hello(_))]));
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
-    assert_eq!(names(&story.io(PeerEvent::Frame { connection: 7, frame })), ["remember"]);
+    assert_eq!(names(&story.io(PeerEvent::Frame { connection: 7, frame: frame.into() })), ["remember"]);
     let effects = story.io(PeerEvent::Remembered { token: 1 });
     assert_eq!(names(&effects), ["keepalives", "up", "reported", "dial", "dial", "dial"]);
 }
@@ -175,7 +175,7 @@ fn the_dialer_waits_a_round_trip_longer_for_the_first_keepalive() {
         story.step(SessionsEvent::Start);
         story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
         assert!(!(0..600).any(|_| goes_down(&mut story)));
-        story.io(PeerEvent::Frame { connection: 7, frame: hello_frame(&hello(1, 0)).slice(LENGTH_LEN..) });
+        story.io(PeerEvent::Frame { connection: 7, frame: hello_frame(&hello(1, 0)).slice(LENGTH_LEN..).into() });
         assert!(names(&story.io(PeerEvent::Remembered { token: 1 })).contains(&"up"));
         assert_eq!((1..2_000).find(|_| goes_down(&mut story)), Some(expected));
     }
@@ -221,7 +221,7 @@ fn the_dialer_refuses_a_hello_from_another_broker_than_it_dialed() {
     story.step(SessionsEvent::Start);
     story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&Hello { broker: broker(2), ..hello(1, 0) }).slice(LENGTH_LEN..);
-    let effects = story.io(PeerEvent::Frame { connection: 7, frame });
+    let effects = story.io(PeerEvent::Frame { connection: 7, frame: frame.into() });
     assert_eq!(names(&effects), ["write", "refused", "close"]);
     assert!(matches!(frames(&effects)[..], [(7, PeerFrame::HelloRefused(Refusal::Broker))]));
 }
@@ -399,7 +399,7 @@ fn a_refused_dial_of_any_channel_ends_the_session() {
     story.step(SessionsEvent::Start);
     story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
-    story.io(PeerEvent::Frame { connection: 7, frame });
+    story.io(PeerEvent::Frame { connection: 7, frame: frame.into() });
     story.io(PeerEvent::Remembered { token: 1 });
     let effects = story.io(PeerEvent::DialFailed { channel: 1, attempt: 1, refused: true });
     assert_eq!(names(&effects), ["close", "down"]);
@@ -452,7 +452,7 @@ fn a_reported_start_is_written_only_once() {
 #[test]
 fn a_malformed_frame_closes_its_connection() {
     let mut story = Story::accepted(PeerSettings::default());
-    let effects = story.io(PeerEvent::Frame { connection: 11, frame: Bytes::from_static(b"garbage") });
+    let effects = story.io(PeerEvent::Frame { connection: 11, frame: Bytes::from_static(b"garbage").into() });
     assert_eq!(names(&effects), ["close"]);
     assert_eq!(story.core.peer().status().open, 3);
 }

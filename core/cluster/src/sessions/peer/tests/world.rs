@@ -242,7 +242,7 @@ impl World {
         *frames = (frames.0 + 1, Instant::from_micros(self.now));
         let link = name(connection, end);
         if !greets {
-            return self.io(process, PeerEvent::Frame { connection: link, frame });
+            return self.io(process, PeerEvent::Frame { connection: link, frame: frame.into() });
         }
         let Ok(PeerFrame::Hello(hello)) = decode(frame) else { panic!("the first frame is a hello") };
         self.hellos[self.processes[process].side] = Some(hello.clone());
@@ -324,9 +324,9 @@ impl World {
             SessionsEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
                 let delay = self.rng.below(2_000);
-                let bytes = frame.len();
+                let bytes = frame.size();
                 self.after(delay, Action::Written { process, link, bytes });
-                self.transmit(connection, end, frame.to_bytes());
+                self.transmit(connection, end, frame.seal().to_bytes());
             }
             SessionsEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
                 let (connection, end) = of_name(link);

@@ -30,6 +30,7 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffe
             }
         }
         SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
+            let frame = &frame.clone().seal();
             urgent::check(world, *connection, frame);
             bounded::frame(world, process, *connection, frame);
         }
