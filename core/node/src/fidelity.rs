@@ -2,9 +2,11 @@
 //!
 //! The broker cannot see what a test expects. So it warns as soon as a request or a topic could depend on a difference.
 
+mod broker_change;
+
 use millrace_metadata::config::{Difference, Fidelity};
 use millrace_metadata::{
-    Command, ConfigOperation, Image, ItemError, NewTopic, Outcome, ResourceChange, Topic, is_internal,
+    Command, ConfigOperation, ConfigResource, Image, ItemError, NewTopic, Outcome, ResourceChange, Topic, is_internal,
 };
 
 /// No test waits this many milliseconds, so longer times of a topic cause no warning.
@@ -53,6 +55,17 @@ pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>)
         && let Some(difference) = Difference::of_setting(key, value)
     {
         return check(fidelity, difference, &format!("{key}={value:.200}"));
+    }
+    Ok(())
+}
+
+/// Checks a `change` as a whole, if it is one of brokers. The error is that of [`check`].
+pub(crate) fn check_broker_change(fidelity: &Fidelity, image: &Image, change: &ResourceChange) -> Outcome<()> {
+    if fidelity.is_checked()
+        && let ConfigResource::Broker(broker) = change.resource
+        && let Some(difference) = broker_change::difference(broker, &change.operation, image.layers())
+    {
+        return check(fidelity, difference, "The change");
     }
     Ok(())
 }

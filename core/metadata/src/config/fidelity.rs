@@ -3,23 +3,19 @@
 //! `millrace dev` warns of each [`Difference`] once, and `millrace dev --strict` removes them. The code that has a
 //! difference asks the broker's [`Fidelity`] about it. A warning changes no outcome, so the cores stay deterministic.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
-use millrace_types::{BrokerId, ErrorCode};
+use millrace_types::ErrorCode;
 
 use super::broker_keys::*;
 use super::group_keys::*;
-use super::layers::Layers;
 use super::log_keys::{LOG_CLEANUP_POLICY, LOG_RETENTION_MS, LOG_SEGMENT_BYTES};
 use super::replica_keys::REPLICA_LAG_TIME_MAX_MS;
 use super::security_keys::MAX_CONNECTION_CREATION_RATE;
 use super::store_keys::REMOTE_STORE_URL;
 use super::topic_keys::*;
-use super::typed::TopicKey;
-use crate::command::{ConfigOperation, ConfigOperationKind};
 
 /// Declares the list. A row `Name unless KEY` does not apply if the user has chosen a value for that broker key.
 macro_rules! differences {
@@ -139,31 +135,6 @@ impl Difference {
         }
     }
 
-    /// Returns the difference on which a request relies if it applies `operation` to `broker`, or else to the cluster.
-    /// `layers` has the settings before it.
-    #[must_use]
-    pub fn of_broker_change(broker: Option<BrokerId>, operation: &ConfigOperation, layers: Layers<'_>) -> Option<Self> {
-        let old = if broker.is_some() { layers.broker } else { Some(layers.default) };
-        let new = changed(old, operation);
-        let min_in_sync = MIN_INSYNC_REPLICAS.name;
-        let (changes_min_in_sync, layers) = if broker.is_some() {
-            (operation.names(min_in_sync), Layers { broker: Some(&new), ..layers })
-        } else {
-            // Kafka always stores this key for the cluster, so a replacement without it is a deletion.
-            let is_affected = operation.names(min_in_sync) || matches!(operation, ConfigOperation::Replace(_));
-            (is_affected && !new.contains_key(min_in_sync), Layers { default: &new, ..layers })
-        };
-        let exceeds = |(local, whole): (TopicKey<i64>, TopicKey<i64>)| {
-            let local = layers.of_topic(&BTreeMap::new(), local);
-            let whole = layers.of_topic(&BTreeMap::new(), whole);
-            whole >= 0 && (local == -1 || local > whole)
-        };
-        if [(LOCAL_RETENTION_MS, RETENTION_MS), (LOCAL_RETENTION_BYTES, RETENTION_BYTES)].into_iter().any(exceeds) {
-            return Some(Self::LongLocalRetention);
-        }
-        changes_min_in_sync.then_some(Self::BrokerMinInSync)
-    }
-
     /// Returns the error with which Kafka refuses a request that relies on this difference.
     #[must_use]
     pub const fn refusal(self) -> ErrorCode {
@@ -178,24 +149,6 @@ impl Difference {
 
     const fn bit(self) -> u32 {
         1 << (self as u32)
-    }
-}
-
-/// Returns the settings after `operation`, without checking them. It leaves out changes of lists.
-fn changed(old: Option<&BTreeMap<String, String>>, operation: &ConfigOperation) -> BTreeMap<String, String> {
-    let pair = |key: &String, value: &Option<String>| Some((key.clone(), value.as_ref()?.trim().to_owned()));
-    match operation {
-        ConfigOperation::Replace(values) => values.iter().filter_map(|(key, value)| pair(key, value)).collect(),
-        ConfigOperation::Incremental(steps) => {
-            let mut new = old.cloned().unwrap_or_default();
-            for (key, kind, value) in steps {
-                new.remove(key);
-                if *kind == ConfigOperationKind::Set {
-                    new.extend(pair(key, value));
-                }
-            }
-            new
-        }
     }
 }
 

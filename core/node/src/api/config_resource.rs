@@ -1,7 +1,7 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{Difference, derived};
+use millrace_metadata::config::derived;
 use millrace_metadata::{
     CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
 };
@@ -11,7 +11,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::access::Resource;
 use super::metadata_call::error_of;
 use super::{Context, apps};
-use crate::fidelity::{self, check_setting};
+use crate::fidelity::{check_broker_change, check_setting};
 use crate::group_configs::Reserved;
 
 /// Number of the resource type "topic" (KIP-133).
@@ -65,7 +65,7 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown config name: {}", derived::ENTRY)));
     }
     check_values(cx, &change.operation)?;
-    check_broker_change(cx, &change)?;
+    check_broker_change(cx.fidelity(), &cx.image(), &change)?;
     let change = apps::sign_settings(cx, change)?;
     if let ConfigResource::Group(group) = &change.resource {
         // The image is read under the lock, so the count never goes back to an earlier one.
@@ -74,16 +74,6 @@ pub(super) fn prepare(cx: &Context<'_>, change: ResourceChange, reserved: &mut R
         reserved.extend(room.reserve(&image, &cx.connection.owner(&image), group, &change.operation)?);
     }
     Ok(change)
-}
-
-fn check_broker_change(cx: &Context<'_>, change: &ResourceChange) -> Outcome<()> {
-    let ConfigResource::Broker(broker) = change.resource else { return Ok(()) };
-    if cx.fidelity().is_checked()
-        && let Some(difference) = Difference::of_broker_change(broker, &change.operation, cx.image().layers())
-    {
-        return fidelity::check(cx.fidelity(), difference, "The change");
-    }
-    Ok(())
 }
 
 fn check_values(cx: &Context<'_>, operation: &ConfigOperation) -> Outcome<()> {
