@@ -233,7 +233,8 @@ fn a_strict_broker_limits_the_settings_and_the_deletions_of_a_request() {
     let altered = admin.request(1, &m::IncrementalAlterConfigsRequest::default().with_resources(resources));
     assert_eq!(altered.responses[0].error_code, ErrorCode::PolicyViolation.code());
     let deletion = m::DeleteTopicsRequest::default().with_topic_names(names().map(|name| topic(&name)).collect());
-    assert_eq!(admin.request(5, &deletion).responses[0].error_code, ErrorCode::PolicyViolation.code());
+    let deleted = admin.request(5, &deletion.with_timeout_ms(1_000));
+    assert_eq!(deleted.responses[0].error_code, ErrorCode::PolicyViolation.code());
 }
 
 #[test]
