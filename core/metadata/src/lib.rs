@@ -76,7 +76,7 @@ pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome}
 pub use placement::{Placement, fatal_rack, place};
 pub use plan::{
     CommandPlan, CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link, kinds, outdated_brokers, plan,
-    stakes,
+    preview_settings, stakes,
 };
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
 pub use record::{LostTopic, RecreatedTopic, Traces};

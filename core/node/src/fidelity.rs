@@ -4,9 +4,9 @@
 
 mod broker_change;
 
-use millrace_metadata::config::{Difference, Fidelity};
+use millrace_metadata::config::{Difference, Fidelity, NUM_PARTITIONS};
 use millrace_metadata::{
-    Command, ConfigOperation, ConfigResource, Image, ItemError, NewTopic, Outcome, ResourceChange, Topic, is_internal,
+    Command, ConfigResource, Image, ItemError, NewTopic, Outcome, ResourceChange, Topic, is_internal, preview_settings,
 };
 
 /// No test waits this many milliseconds, so longer times of a topic cause no warning.
@@ -63,9 +63,11 @@ pub(crate) fn check_setting(fidelity: &Fidelity, key: &str, value: Option<&str>)
 pub(crate) fn check_broker_change(fidelity: &Fidelity, image: &Image, change: &ResourceChange) -> Outcome<()> {
     if fidelity.is_checked()
         && let ConfigResource::Broker(broker) = change.resource
-        && let Some(difference) = broker_change::difference(broker, &change.operation, image.layers())
+        && let Some((_, mut new)) = preview_settings(image, change)
     {
-        return check(fidelity, difference, "The change");
+        new.values_mut().for_each(|value| *value = value.trim().to_owned());
+        let difference = broker_change::difference(broker, &change.operation, image.layers(), &new);
+        return difference.map_or(Ok(()), |difference| check(fidelity, difference, "The change"));
     }
     Ok(())
 }
@@ -88,10 +90,10 @@ pub(crate) fn check_size(fidelity: &Fidelity, image: &Image, command: &Command) 
 
 /// Kafka writes one record of metadata for each topic, partition and setting that a request changes.
 fn size_on_kafka(image: &Image, command: &Command) -> usize {
-    let partitions = |topic: &NewTopic| usize::try_from(topic.partitions).unwrap_or(1).max(topic.assignments.len());
-    let settings = |change: &ResourceChange| match &change.operation {
-        ConfigOperation::Replace(values) => values.len(),
-        ConfigOperation::Incremental(steps) => steps.len(),
+    let partitions = |topic: &NewTopic| match (topic.assignments.len(), topic.partitions) {
+        (0, -1) => usize::try_from(image.layers().get(NUM_PARTITIONS)).unwrap_or(0),
+        (0, count) => usize::try_from(count).unwrap_or(0),
+        (assigned, _) => assigned,
     };
     match command {
         Command::CreateTopics(creation) => {
@@ -101,9 +103,18 @@ fn size_on_kafka(image: &Image, command: &Command) -> usize {
             records.max(creation.topics.iter().map(partitions).sum())
         }
         Command::DeleteTopics(deletion) => deletion.topics.len(),
-        Command::SetConfigs(changes) => changes.resources.iter().map(settings).sum(),
+        Command::SetConfigs(changes) => changes.resources.iter().map(|change| settings_on_kafka(image, change)).sum(),
         _ => 0,
     }
+}
+
+/// Kafka writes the settings that get another value. For a broker, it also writes those that the request repeats.
+fn settings_on_kafka(image: &Image, change: &ResourceChange) -> usize {
+    let Some((old, new)) = preview_settings(image, change) else { return 0 };
+    let is_broker = matches!(change.resource, ConfigResource::Broker(_));
+    let is_written = |key: &&String| old.get(*key) != new.get(*key) || is_broker && change.operation.names(key);
+    let removed = old.keys().filter(|key| !new.contains_key(*key));
+    new.keys().filter(is_written).count() + removed.count()
 }
 
 /// Warns if a test could wait for the retention or the compaction of `topic`.

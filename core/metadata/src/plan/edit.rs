@@ -4,23 +4,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::ErrorCode;
 
-use crate::command::{ConfigOperation, ConfigOperationKind};
-use crate::config::{Key, list};
+use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange};
+use crate::config::{Key, broker_key, client_metrics_key, group_key, list, topic_key};
+use crate::image::Image;
 use crate::outcome::ItemError;
 
 /// The keys that are set, with their values.
 pub(super) type Configs = BTreeMap<String, String>;
 
+type KeyLookup = fn(&str) -> Option<&'static Key>;
+
 pub(super) fn invalid(message: &str) -> ItemError {
     ItemError::new(ErrorCode::InvalidConfig, message)
 }
 
+/// Returns the settings of the resource before and after `change`, without checking their values. Returns `None` for an
+/// unknown topic and for a malformed operation.
+#[must_use]
+pub fn preview_settings(image: &Image, change: &ResourceChange) -> Option<(Configs, Configs)> {
+    let (current, key_of): (_, KeyLookup) = match &change.resource {
+        ConfigResource::Topic(name) => (Some(&image.topic(name)?.overrides), topic_key),
+        ConfigResource::Broker(None) => (Some(&image.broker_configs().default), broker_key),
+        ConfigResource::Broker(Some(id)) => (image.broker_configs().brokers.get(id), broker_key),
+        ConfigResource::ClientMetrics(name) => (image.client_metrics().get(name), client_metrics_key),
+        ConfigResource::Group(name) => (image.group_configs().get(name), group_key),
+    };
+    let before = current.cloned().unwrap_or_default();
+    let after = changed(&before, &change.operation, key_of).ok()?;
+    Some((before, after))
+}
+
 /// Returns the configuration that results from applying `operation` to `current`. `key_of` looks up a key's definition.
-pub(super) fn changed(
-    current: &Configs,
-    operation: &ConfigOperation,
-    key_of: fn(&str) -> Option<&'static Key>,
-) -> Result<Configs, ItemError> {
+pub(super) fn changed(current: &Configs, operation: &ConfigOperation, key_of: KeyLookup) -> Result<Configs, ItemError> {
     match operation {
         ConfigOperation::Replace(values) => {
             let mut names = BTreeSet::new();
@@ -66,7 +81,7 @@ fn step(
     key: &str,
     kind: ConfigOperationKind,
     value: &str,
-    key_of: fn(&str) -> Option<&'static Key>,
+    key_of: KeyLookup,
 ) -> Result<(), ItemError> {
     match kind {
         ConfigOperationKind::Set => {

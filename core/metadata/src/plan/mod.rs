@@ -35,6 +35,7 @@ pub use self::apps::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, c
 pub(crate) use self::apps::own_topic_with_key;
 pub use self::apps::queues::stakes;
 pub use self::brokers::outdated_brokers;
+pub use self::edit::preview_settings;
 pub(crate) use self::internal_config::configs as internal_configs;
 pub(crate) use self::switches::add_switches;
 use crate::application::Missing;

@@ -227,14 +227,28 @@ fn a_strict_broker_lists_only_the_keys_that_it_accepts() {
 fn a_strict_broker_limits_the_settings_and_the_deletions_of_a_request() {
     let mut admin = broker(&Fidelity::of_dev(true, &[]));
     let names = || (0..=MAX_CHANGES).map(|number| format!("n{number}"));
-    let config = AlterableConfig::default().with_name(text("retention.ms")).with_value(Some(text("1")));
-    let resource = AlterConfigsResource::default().with_resource_type(2).with_configs(vec![config]);
-    let resources = names().map(|name| resource.clone().with_resource_name(text(&name))).collect();
-    let altered = admin.request(1, &m::IncrementalAlterConfigsRequest::default().with_resources(resources));
-    assert_eq!(altered.responses[0].error_code, ErrorCode::PolicyViolation.code());
+    admin.world.finalize();
+    let config = AlterableConfig::default().with_name(text("consumer.session.timeout.ms"));
+    let set_in_all_groups = |admin: &mut Admin, value: &str| {
+        let configs = vec![config.clone().with_value(Some(text(value)))];
+        let resource = AlterConfigsResource::default().with_resource_type(32).with_configs(configs);
+        let resources = names().map(|name| resource.clone().with_resource_name(text(&name))).collect();
+        let request = m::IncrementalAlterConfigsRequest::default().with_resources(resources);
+        admin.request(1, &request.with_validate_only(true)).responses[0].error_code
+    };
+    assert_eq!(alter(&mut admin, 32, "n0", "consumer.session.timeout.ms", "50000"), 0);
+    assert_eq!(set_in_all_groups(&mut admin, "50001"), ErrorCode::PolicyViolation.code());
+    assert_eq!(set_in_all_groups(&mut admin, "50000"), 0, "one of the settings does not change");
     let deletion = m::DeleteTopicsRequest::default().with_topic_names(names().map(|name| topic(&name)).collect());
     let deleted = admin.request(5, &deletion.with_timeout_ms(1_000));
     assert_eq!(deleted.responses[0].error_code, ErrorCode::PolicyViolation.code());
+}
+
+#[test]
+fn a_strict_broker_counts_the_default_number_of_partitions() {
+    let mut admin = Admin::new(&[]);
+    admin.world = World::with_fidelity(1, &[("num.partitions", "9998")], Fidelity::of_dev(true, &[]));
+    assert_eq!(code_beside(&mut admin, new_topic("b").with_num_partitions(-1)), ErrorCode::PolicyViolation.code());
 }
 
 #[test]
