@@ -45,6 +45,14 @@ pub enum Mutation {
     BoundByNumber,
     /// The connection for followers that are far behind (the catch-up channel) has no rate limit.
     IgnoreQuota,
+    /// N12: a connection stays a shortcut after its end.
+    KeepClosedShortcut,
+    /// N12: replicas learn of a session's end before its shortcuts are gone.
+    DeliverAfterSessionEnd,
+    /// N12: a frame takes a shortcut to a replica that is removed, or knows no session yet.
+    DeliverToUninformed,
+    /// N12: a connection becomes a shortcut while messages are queued for it.
+    OvertakeQueued,
     /// V5: no disk makes a broker degraded.
     IgnoreSlowDisk,
     /// V5: no link makes a broker degraded.
@@ -149,6 +157,10 @@ impl Mutation {
         Self::QueueWithoutBound,
         Self::BoundByNumber,
         Self::IgnoreQuota,
+        Self::KeepClosedShortcut,
+        Self::DeliverAfterSessionEnd,
+        Self::DeliverToUninformed,
+        Self::OvertakeQueued,
     ];
 }
 

@@ -239,7 +239,7 @@ impl Sessions {
     /// host.
     fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
         if let (PeerEvent::Frame { frame, .. }, Some(monitor)) = (&event, &mut self.monitor) {
-            monitor.carried(now, frame.size);
+            monitor.carried(now, frame.size());
         }
         let has_session = |this: &Self| this.peers.get(&broker).is_some_and(|peer| peer.session().is_some());
         let first = out.len();
@@ -397,6 +397,8 @@ impl Core for Sessions {
                 // A queued message changes no deadline before the end of the turn.
                 return;
             }
+            SessionsEvent::Dropped(broker) => return self.peers.get_mut(&broker).map_or((), Peer::count_dropped),
+            SessionsEvent::Carried(bytes) => self.monitor.iter_mut().for_each(|monitor| monitor.carried(now, bytes)),
             SessionsEvent::SendToSubsystem { to, message } => {
                 self.with_peer(now, to, out, |peer, out| peer.send_to_subsystem(now, &message, out));
             }

@@ -9,6 +9,7 @@ use millrace_replica::ReplicaEvent;
 use millrace_types::{BrokerId, DirectoryId, Instant, TopicPartition};
 
 use crate::sessions::codec::{IncomingFrame, OutgoingFrame, PeerMessage, Refusal, StartId, SubsystemMessage};
+use crate::sessions::shortcuts::ShortcutChange;
 
 /// The id of a connection. The host assigns it, and never reuses it while the process runs.
 pub type LinkId = u64;
@@ -48,6 +49,10 @@ pub enum SessionsEvent {
         /// Whether the response is for a follower that is far behind.
         catch_up: bool,
     },
+    /// A message of a local replica was dropped, since [`Shortcuts`](super::Shortcuts) knew no session with this peer.
+    Dropped(BrokerId),
+    /// A message or frame of this many bytes has taken a shortcut, and is [large](crate::vitals::is_large_transfer).
+    Carried(usize),
     /// The metadata core or the leader table sends a message to a peer.
     SendToSubsystem {
         /// The receiver.
@@ -227,6 +232,8 @@ pub enum SessionsEffect {
         /// The messages.
         messages: Vec<PeerMessage>,
     },
+    /// Change the [`Shortcuts`](super::Shortcuts), if the host uses them.
+    Shortcut(ShortcutChange),
     /// Deliver a message to the metadata core or the leader table.
     Subsystem {
         /// The sender.
@@ -292,6 +299,12 @@ pub enum SocketEffect {
 impl From<SocketEffect> for SessionsEffect {
     fn from(effect: SocketEffect) -> Self {
         Self::Socket(effect)
+    }
+}
+
+impl From<ShortcutChange> for SessionsEffect {
+    fn from(change: ShortcutChange) -> Self {
+        Self::Shortcut(change)
     }
 }
 

@@ -5,7 +5,7 @@
 //! the messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends,
 //! and grants them the permits for elections ([`Campaigns`](crate::Campaigns)).
 //!
-//! The frames and the rules N1 to N11 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
+//! The frames and the rules N1 to N12 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
 //!
 //! # The host's duties
@@ -38,6 +38,8 @@
 //! 9. *WAL heartbeats.* Append [`SessionsEffect::WalHeartbeat`] to the write-ahead log, and report
 //!    [`SessionsEvent::WalHeartbeatWritten`]. Pass the messages of [`Subsystem::WalHeartbeats`] to
 //!    [`Sessions::hear_wal_heartbeat`], and those of [`Subsystem::Vitals`] as [`SessionsEvent::Vitals`].
+//! 10. *Shortcuts.* A host may let messages and frames bypass the core where [`Shortcuts`] allows it. It then reports
+//!     large ones as [`SessionsEvent::Carried`], and resets a connection for which more than [`QUEUE_BYTES`] wait.
 
 mod codec;
 mod core;
@@ -45,6 +47,7 @@ mod event;
 mod peer;
 mod replicas;
 mod settings;
+mod shortcuts;
 #[cfg(test)]
 mod tests;
 mod wal_heartbeats;
@@ -60,4 +63,5 @@ pub use event::{
     LinkId, PeerEvent, SessionNotice, SessionsEffect, SessionsEvent, SocketEffect, StoredStart, replica_event,
 };
 pub use peer::{MAX_CHANNELS, PeerStatus, UNREPORTED_BYTES, channel_of};
-pub use settings::{LocalBroker, PeerSettings};
+pub use settings::{LocalBroker, PeerSettings, QUEUE_BYTES};
+pub use shortcuts::{OutgoingFrames, Sent, ShortcutChange, Shortcuts};

@@ -12,6 +12,7 @@ use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::event::{SessionNotice, SessionsEffect};
 use super::settings::PeerSettings;
+use super::shortcuts::ShortcutChange;
 use crate::directory::Directory;
 
 /// The news that a replica has not got yet.
@@ -67,6 +68,7 @@ impl LocalReplicas {
 
     /// Removes a replica, and discards its news.
     pub(super) fn remove(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
+        out.push(ShortcutChange::Unhosted(partition).into());
         self.hosted.remove(&partition);
         self.held.remove(&partition);
         self.directory.campaigns().done(partition);
@@ -188,7 +190,8 @@ impl LocalReplicas {
         for (held, partitions) in by_notice {
             match held {
                 PendingNotices::Sessions => {
-                    self.sessions.values().for_each(|up| notify(partitions.clone(), SessionNotice::Up(*up), out))
+                    self.sessions.values().for_each(|up| notify(partitions.clone(), SessionNotice::Up(*up), out));
+                    out.push(ShortcutChange::Informed(partitions).into());
                 }
                 PendingNotices::LostLeader(broker, last_received) => {
                     notify(partitions, SessionNotice::Down { broker, last_received }, out)

@@ -26,6 +26,13 @@ pub struct LocalBroker {
     pub generation: u32,
 }
 
+/// The usual [`PeerSettings::frame_bytes`].
+pub(super) const FRAME_BYTES: usize = 1 << 20;
+/// The usual [`PeerSettings::frame_messages`].
+pub(super) const FRAME_MESSAGES: usize = 4_096;
+/// The usual [`PeerSettings::queue_bytes`].
+pub const QUEUE_BYTES: usize = 256 << 20;
+
 /// Timeouts, size limits and rate limits of the session with a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSettings {
@@ -98,9 +105,9 @@ impl Default for PeerSettings {
             refused_pause: Duration::from_secs(1),
             catch_up_rate: 100 << 20,
             window: 1 << 20,
-            frame_bytes: 1 << 20,
-            frame_messages: 4_096,
-            queue_bytes: 256 << 20,
+            frame_bytes: FRAME_BYTES,
+            frame_messages: FRAME_MESSAGES,
+            queue_bytes: QUEUE_BYTES,
             elections: ELECTIONS,
         }
     }

@@ -19,6 +19,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::directory::Directory;
+use crate::frame::Frame;
+use crate::mutation::{Mutation, with_broken};
 use crate::sessions::codec::{
     LENGTH_LEN, PeerFrame, Refusal, StartId, Subsystem, SubsystemMessage, decode, hello_frame, keepalive_frame,
 };
@@ -56,6 +58,7 @@ struct Side {
     notified: Vec<(Vec<TopicPartition>, SessionNotice)>,
     delivered: Vec<(TopicPartition, ReplicaEventName)>,
     subsystems: Vec<SubsystemMessage>,
+    shortcuts: Shortcuts,
 }
 
 type ReplicaEventName = String;
@@ -74,7 +77,14 @@ impl Side {
         let directory = Arc::new(Directory::new(image));
         let brokers = [1, 2].map(BrokerId);
         let core = Sessions::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);
-        Self { core, directory, notified: Vec::new(), delivered: Vec::new(), subsystems: Vec::new() }
+        Self {
+            core,
+            directory,
+            notified: Vec::new(),
+            delivered: Vec::new(),
+            subsystems: Vec::new(),
+            shortcuts: Shortcuts::default(),
+        }
     }
 
     fn lead(&self, partition: TopicPartition, leader: Option<i32>, epoch: i32, log: &LogView) {
@@ -160,6 +170,7 @@ impl Pair {
                     }
                 }
                 SessionsEffect::Subsystem { message, .. } => at.subsystems.push(message),
+                SessionsEffect::Shortcut(change) => at.shortcuts.apply(change),
                 SessionsEffect::Refused { reason, .. } => self.refused.push(reason),
                 SessionsEffect::Timer(when) => drop(self.timers.insert(side, when)),
                 SessionsEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
@@ -249,6 +260,39 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
         assert!(event.contains(&format!("epoch: {epoch}")), "{event}");
     }
     assert_eq!(pair.sides[&1].subsystems, [message]);
+}
+
+/// Whether a message from broker 2 would take a shortcut to a replica of broker 1: before that is hosted, while it
+/// waits for its turn to campaign, once it knows the session, and after its removal.
+fn shortcuts_during_the_life_of_a_replica() -> [bool; 4] {
+    let mut pair = Pair::new();
+    let message = Message::BeginEpoch(BeginEpoch { epoch: 1 });
+    let sent = PeerMessage { partition: tp(0), to: directory_of(1), message: message.clone(), records: Frame::new() };
+    let mut frames = OutgoingFrames::default();
+    assert!(matches!(pair.sides[&2].shortcuts.send(BrokerId(1), sent, false, &mut frames), Sent::Done));
+    let (_, connection, frame) = frames.take().next().expect("a frame");
+    let frame = IncomingFrame::from(frame.seal().to_bytes().slice(LENGTH_LEN..));
+    let has_shortcut = |pair: &Pair| pair.sides[&1].shortcuts.may_deliver(connection - 1, &frame);
+    let unhosted = has_shortcut(&pair);
+    let log = log_view();
+    for number in (0..=PeerSettings::default().elections).rev() {
+        pair.sides[&1].lead(tp(number), None, 1, &log);
+        pair.step(1, SessionsEvent::Hosted(tp(number)));
+    }
+    let waiting = has_shortcut(&pair);
+    pair.step(2, SessionsEvent::Send { partition: tp(0), to: key(1), message, records: Bytes::new(), catch_up: false });
+    pair.step(2, SessionsEvent::TurnEnded);
+    pair.settle();
+    let informed = has_shortcut(&pair);
+    pair.step(1, SessionsEvent::Unhosted(tp(0)));
+    [unhosted, waiting, informed, has_shortcut(&pair)]
+}
+
+#[test]
+fn only_a_replica_that_knows_the_sessions_has_a_shortcut() {
+    let right = [false, false, true, false];
+    assert_eq!(shortcuts_during_the_life_of_a_replica(), right);
+    assert_ne!(with_broken(Some(Mutation::DeliverToUninformed), shortcuts_during_the_life_of_a_replica), right);
 }
 
 #[test]

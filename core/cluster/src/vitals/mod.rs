@@ -18,6 +18,7 @@ mod verdict;
 
 pub use clock::{ClockHold, ClusterClock};
 pub(crate) use link::PeerSession;
+pub use monitor::is_large_transfer;
 pub(crate) use monitor::{Monitor, Outgoing, OwnState};
 pub use published::{Handicap, Vitals};
 pub use verdict::{Degradation, Symptom};

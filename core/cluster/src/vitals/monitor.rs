@@ -43,6 +43,12 @@ const BYTES_PER_MILLI: usize = 5_000;
 /// A message excuses the peaks that are under way within this time, if they are no higher than its transfer takes.
 const TRANSFER_BEGINS: Duration = Duration::from_secs(1);
 
+/// Whether a message of `bytes` can delay the pings of a sound link so much that it would seem slow.
+#[must_use]
+pub const fn is_large_transfer(bytes: usize) -> bool {
+    bytes / BYTES_PER_MILLI > SLOW as usize
+}
+
 /// The state of this broker at a tick.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnState {
@@ -142,7 +148,7 @@ impl Monitor {
     #[mutation(BlameLargeRecord)]
     pub(crate) fn carried(&mut self, now: Instant, bytes: usize) {
         let time = u32::try_from(bytes / BYTES_PER_MILLI).unwrap_or(u32::MAX);
-        if time > SLOW && time >= self.excused(now) {
+        if is_large_transfer(bytes) && time >= self.excused(now) {
             self.transfer = (time, now.after(TRANSFER_BEGINS));
         }
     }

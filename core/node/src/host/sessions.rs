@@ -182,6 +182,7 @@ impl HostedSessions {
                     host.send(Message::Replica(partition, event));
                 }
             }
+            SessionsEffect::Shortcut(change) => host.change_shortcuts(change),
             SessionsEffect::Subsystem { from, message } => self.receive(now, from, message, host),
             SessionsEffect::CallsLost(broker) => host.broker_calls_lost(broker),
             SessionsEffect::Reachable(process) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_cluster::sessions::{Refusal, ShortcutChange, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{
     ConnectionId, ForceRefusal, ForceResult, InvariantViolation, PartitionView, ReplicaKind, SendBudget,
@@ -86,6 +86,10 @@ pub trait Network {
     /// Opens, writes to or closes a connection to another broker. Effects must be carried out in the order in which
     /// they are passed.
     fn peer_socket(&mut self, effect: SocketEffect);
+
+    /// Applies `change`, once all earlier messages and socket effects have reached the queues of their receivers. A host
+    /// that passes all messages and frames to the sessions needs no shortcuts.
+    fn change_shortcuts(&mut self, _change: ShortcutChange) {}
 
     /// Makes a call to the store of tiered storage, once and with a deadline.
     fn call_store(&mut self, call: millrace_tier::Call);

@@ -135,6 +135,13 @@ pub(super) const PEER: &[(Peer, Catcher)] = &[
     (Peer::QueueWithoutBound, SESSIONS),
     (Peer::BoundByNumber, SESSIONS),
     (Peer::IgnoreQuota, SESSIONS),
+    (Peer::KeepClosedShortcut, SESSIONS),
+    (Peer::DeliverAfterSessionEnd, SESSIONS),
+    (Peer::OvertakeQueued, SESSIONS),
+    (
+        Peer::DeliverToUninformed,
+        Test("core/cluster/src/sessions/tests.rs: only_a_replica_that_knows_the_sessions_has_a_shortcut"),
+    ),
 ];
 
 pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {

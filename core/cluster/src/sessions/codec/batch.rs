@@ -35,8 +35,17 @@ impl Batch {
         }
     }
 
+    /// The number of messages.
+    pub(crate) const fn count(&self) -> usize {
+        self.count as usize
+    }
+
+    pub(super) const fn records_len(&self) -> usize {
+        self.records_len
+    }
+
     /// The bytes of the finished frame.
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.heads.len() + self.records_len
     }
 

@@ -30,6 +30,15 @@ impl OutgoingFrame {
         }
     }
 
+    /// The number of its messages between replicas, and the bytes of their records.
+    #[must_use]
+    pub const fn load(&self) -> (usize, usize) {
+        match &self.0 {
+            Content::Sealed(_) => (0, 0),
+            Content::Unsealed(batch) => (batch.count(), batch.records_len()),
+        }
+    }
+
     /// Adds the checksum. This reads the records, and so may wait for the disk.
     #[must_use]
     pub fn seal(self) -> Frame {
@@ -54,12 +63,23 @@ impl From<Bytes> for OutgoingFrame {
 /// A frame that the host has read.
 #[derive(Debug, Clone)]
 pub struct IncomingFrame {
-    /// The bytes on the wire, without the length prefix.
-    pub(crate) size: usize,
+    size: usize,
     pub(crate) decoded: Result<PeerFrame, PeerWireError>,
 }
 
 impl IncomingFrame {
+    /// The bytes on the wire, without the length prefix.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether the frame has messages between replicas.
+    #[must_use]
+    pub const fn has_messages(&self) -> bool {
+        matches!(self.decoded, Ok(PeerFrame::Messages(_)))
+    }
+
     /// The memory that the frame holds. Small messages take several times their size on the wire.
     #[must_use]
     pub fn memory(&self) -> usize {

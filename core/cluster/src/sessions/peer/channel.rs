@@ -1,6 +1,11 @@
 //! Maps partitions to the connections of a session.
 
+use millrace_mutation::mutation;
+use millrace_raft::Message;
 use millrace_types::TopicPartition;
+
+use super::queue::is_response;
+use crate::sessions::codec::PeerMessage;
 
 /// The maximum number of channels (connections to one peer) that carry the records of partitions.
 pub const MAX_CHANNELS: u8 = 64;
@@ -20,6 +25,26 @@ pub fn channel_of(partition: TopicPartition, channels: u8) -> u8 {
     let bytes = partition.topic.0.as_bytes().iter().chain(&number);
     let hash = bytes.fold(BASIS, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(PRIME));
     u8::try_from(1 + hash % u64::from(channels.max(1))).unwrap_or(MAX_CHANNELS)
+}
+
+/// Returns the channel for `message` in a session with `channels` channels of records. `catch_up` marks a response to a
+/// follower that is far behind.
+pub(crate) fn channel_for(message: &PeerMessage, catch_up: bool, channels: u8) -> u8 {
+    if uses_control(&message.message) {
+        return CONTROL;
+    }
+    // Repair responses use the rate-limited catch-up connection, because they are not urgent and may be large.
+    if catch_up || matches!(message.message, Message::RepairResponse(_)) {
+        return channels + 1;
+    }
+    channel_of(message.partition, channels)
+}
+
+/// Whether the message goes on the control connection. All but fetch and repair responses do, so that votes, fetches
+/// and acknowledgements never wait behind records.
+#[mutation(ShareControl => false)]
+fn uses_control(message: &Message) -> bool {
+    !is_response(message)
 }
 
 /// A channel that has lost messages, in either direction.

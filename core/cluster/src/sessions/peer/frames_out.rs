@@ -3,15 +3,28 @@
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
+use super::link::Link;
 use super::output::Output;
 use super::pieces::PIECE_CHANNEL;
 use super::state::Peer;
 use crate::sessions::codec::OutgoingFrame;
 use crate::sessions::event::{LinkId, SocketEffect};
+use crate::sessions::shortcuts::ShortcutChange;
 
 impl Peer {
     /// Writes the queued messages of `channel`, as far as its send window and rate limit allow.
     pub(super) fn write_queued(&mut self, now: Instant, channel: u8, out: &mut Output<'_>) {
+        self.write_frames(now, channel, out);
+        let broker = self.broker;
+        if let Some(link) = self.link(channel).filter(|link| link.awaits_shortcut && has_drained(link))
+            && let Some(connection) = link.open()
+        {
+            link.awaits_shortcut = false;
+            out.push(ShortcutChange::MaySend { broker, channel, connection }.into());
+        }
+    }
+
+    fn write_frames(&mut self, now: Instant, channel: u8, out: &mut Output<'_>) {
         let timeout = self.settings.silence();
         loop {
             if let Some(link) = self.links.get_mut(usize::from(channel)) {
@@ -56,7 +69,7 @@ impl Peer {
     /// Returns the time at which the rate limit allows the channel's next frame. Returns `NEVER` if the channel has no
     /// rate limit, its queue is empty, or its send window is full.
     pub(super) fn quota_ready(&self, channel: u8) -> Instant {
-        let waits = |link: &super::link::Link| !link.queue.is_empty() && link.unwritten < self.settings.window;
+        let waits = |link: &Link| !link.queue.is_empty() && link.unwritten < self.settings.window;
         if self.has_rate(channel) && self.links.last().is_some_and(waits) { self.quota.ready() } else { Instant::NEVER }
     }
 
@@ -73,4 +86,10 @@ impl Peer {
         }
         out.push(SocketEffect::Write { connection, frame }.into());
     }
+}
+
+/// Messages that take a shortcut would overtake queued ones.
+#[mutation(OvertakeQueued => true)]
+fn has_drained(link: &Link) -> bool {
+    link.queue.is_empty()
 }

@@ -43,6 +43,8 @@ pub(crate) struct Link {
     pub(crate) missing_since: Instant,
     /// Whether messages may have been lost since replicas were last asked to fetch again.
     pub(crate) lost: bool,
+    /// Whether the open connection has yet to become a shortcut for senders.
+    pub(crate) awaits_shortcut: bool,
 }
 
 impl Link {
@@ -57,6 +59,7 @@ impl Link {
             last_received: Instant::ZERO,
             missing_since: Instant::NEVER,
             lost: false,
+            awaits_shortcut: false,
         }
     }
 

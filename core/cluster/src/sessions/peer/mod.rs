@@ -25,8 +25,10 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub(super) use channel::channel_for;
 pub use channel::{MAX_CHANNELS, channel_of};
 pub(super) use output::Output;
 pub use responses::UNREPORTED_BYTES;
-pub(super) use state::Peer;
+pub(super) use responses::is_repeatable;
 pub use state::PeerStatus;
+pub(super) use state::{Peer, is_known_message};

@@ -42,6 +42,11 @@ pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
     }
 }
 
+/// Whether a repeated fetch could make a leader send `message` twice.
+pub(crate) fn is_repeatable(message: &PeerMessage) -> bool {
+    fetch_key(message).is_some()
+}
+
 /// The fetch responses in flight on one connection. A response counts as in flight from when it is queued until one
 /// short time (400 ms) after it was written to the socket.
 #[derive(Debug, Default)]

@@ -13,6 +13,7 @@ use super::responses::Responses;
 use super::state::Peer;
 use crate::sessions::codec::{IncomingFrame, PeerFrame, Subsystem, SubsystemMessage};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
+use crate::sessions::shortcuts::ShortcutChange;
 
 impl Peer {
     /// Starts the dials that are due. Also resumes each handshake in state `Waiting` whose wait is over (see
@@ -61,7 +62,9 @@ impl Peer {
         let is_first = self.dials() && self.settings.has_vitals;
         let limit = self.settings.handshake_timeout;
         let lost = MessageLoss { channel, channels: self.channels() };
+        let has_shortcut = (1..=self.channels()).contains(&channel);
         let Some(link) = self.link(channel) else { return };
+        link.awaits_shortcut = has_shortcut;
         // The dialer's first keepalive is answered after a round trip, which the handshake has just timed.
         let handshake = if is_first { limit.saturating_sub(link.until().since(now)) } else { Duration::ZERO };
         link.state = LinkState::Open { connection };
@@ -71,12 +74,15 @@ impl Peer {
         let has_lost = std::mem::take(&mut link.lost);
         out.push(SocketEffect::Keepalives { connection, every }.into());
         if channel == CONTROL {
-            self.begin_session(now, out);
+            self.begin_session(now, connection, out);
         }
         // Messages lost on the control connection need no report. Opening that connection begins a new session, and
         // then all replicas fetch again anyway.
         if has_lost && channel != CONTROL {
             report_loss(self.broker, lost, out);
+        }
+        if let Some(from) = self.session() {
+            out.push(ShortcutChange::MayDeliver { from, connection }.into());
         }
         self.write_queued(now, channel, out);
     }
@@ -92,7 +98,7 @@ impl Peer {
         }
     }
 
-    fn begin_session(&mut self, now: Instant, out: &mut Output<'_>) {
+    fn begin_session(&mut self, now: Instant, connection: LinkId, out: &mut Output<'_>) {
         let Some(remote) = self.remote else { return };
         self.up = true;
         self.last_received = now;
@@ -103,6 +109,8 @@ impl Peer {
                 *again = (*again).min(now);
             }
         }
+        let Self { broker, protocol, .. } = *self;
+        out.push(ShortcutChange::SessionBegins { broker, protocol, channels: self.channels(), connection }.into());
         out.replicas.session_up(now, self.replica(remote), out.effects);
         self.record_reported_start(out);
     }
@@ -113,6 +121,9 @@ impl Peer {
     pub(super) fn lose(&mut self, now: Instant, channel: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
+        if let Some(connection) = link.open() {
+            out.push(ShortcutChange::Closed(connection).into());
+        }
         if close && let Some(connection) = link.connection() {
             out.push(SocketEffect::Close { connection, why }.into());
         }
@@ -144,6 +155,7 @@ impl Peer {
     pub(super) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Output<'_>) {
         if std::mem::take(&mut self.up) {
             tracing::info!(broker = %self.broker, why, "session ended");
+            end_shortcuts(self.broker, out);
             out.replicas.session_down(now, self.broker, self.last_received, out.effects);
         }
         if self.pieces.clear() {
@@ -260,6 +272,12 @@ impl Peer {
             }
         }
     }
+}
+
+/// No message may reach a replica after the notice of its session's end.
+#[mutation(DeliverAfterSessionEnd)]
+fn end_shortcuts(broker: BrokerId, out: &mut Output<'_>) {
+    out.push(ShortcutChange::SessionEnds(broker).into());
 }
 
 /// Makes the affected replicas fetch again, after messages were lost with a channel's previous connection.

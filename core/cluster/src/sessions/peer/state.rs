@@ -7,13 +7,12 @@ use millrace_mutation::mutation;
 use millrace_raft::{Message, ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId, Instant};
 
-use super::channel::{CONTROL, MAX_CHANNELS, channel_of};
+use super::channel::{CONTROL, MAX_CHANNELS, channel_for};
 use super::known_starts::KnownStarts;
 use super::link::{Link, LinkState};
 use super::output::Output;
 use super::pace::{Health, Jitter, Quota};
 use super::pieces::Fragments;
-use super::queue::is_response;
 use super::responses::fetch_key;
 use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, StartId, Subsystem, SubsystemMessage};
 use crate::sessions::event::{PeerEvent, SessionsEffect, StoredStart};
@@ -261,18 +260,10 @@ impl Peer {
             self.counters.dropped += 1;
             return;
         }
-        if self.protocol < 6 && matches!(message.message, Message::Memory(_)) {
+        if !is_known_message(&message.message, self.protocol) {
             return;
         }
-        // Repair responses use the rate-limited catch-up connection, because they are not urgent and may be large.
-        let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
-        let channel = if uses_control(&message.message) {
-            CONTROL
-        } else if catch_up {
-            self.catch_up_channel()
-        } else {
-            channel_of(message.partition, self.channels())
-        };
+        let channel = channel_for(&message, catch_up, self.channels());
         let answer = fetch_key(&message);
         let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
         link.responses.settle(now, link.unwritten, self.settings.silence());
@@ -286,6 +277,10 @@ impl Peer {
         if link.queue.push(encoded, &self.settings).is_err() {
             self.update(now, out, |peer, out| peer.overflow(now, channel, out));
         }
+    }
+
+    pub(crate) const fn count_dropped(&mut self) {
+        self.counters.dropped += 1;
     }
 
     /// Queues a message for the peer's metadata core or leader table on the control connection, or a call to
@@ -406,11 +401,9 @@ fn is_known_subsystem(subsystem: Subsystem, protocol: u16) -> bool {
     subsystem.first_protocol() <= protocol
 }
 
-/// Whether the message goes on the control connection. All but fetch and repair responses do, so that votes, fetches
-/// and acknowledgements never wait behind records.
-#[mutation(ShareControl => false)]
-fn uses_control(message: &Message) -> bool {
-    !is_response(message)
+/// Whether a peer with this `protocol` version understands `message`.
+pub(crate) const fn is_known_message(message: &Message, protocol: u16) -> bool {
+    protocol >= 6 || !matches!(message, Message::Memory(_))
 }
 
 /// Makes sure that `local.starts` includes the process start (incarnation and nonce) by which the peer `broker` last

@@ -35,6 +35,8 @@ pub(crate) struct Plan {
     pub(crate) records: u64,
     /// The maximum number of messages in a turn.
     pub(crate) messages: u64,
+    /// Whether the host lets messages and frames bypass the core where it may.
+    pub(crate) takes_shortcuts: bool,
 }
 
 impl Plan {
@@ -56,6 +58,7 @@ impl Plan {
             pause: 60_000 + rng.below(300_000),
             records: 1 + rng.below(3_000),
             messages: 1 + rng.below(6),
+            takes_shortcuts: seed % 2 == 1,
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::directory::Directory;
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerMessage, StartId, hello_frame};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, PeerEvent, Sessions, SessionsEvent, StoredStart, channel_of};
+use crate::sessions::{LinkId, PeerEvent, Sessions, SessionsEvent, ShortcutChange, Shortcuts, StoredStart, channel_of};
 
 pub(crate) const PARTITIONS: usize = 6;
 /// The message classes: control, fetch responses, and catch-up responses. A *slot* is one class of one partition.
@@ -93,6 +93,7 @@ pub(crate) struct Process {
     pub(crate) side: usize,
     pub(crate) disk: usize,
     pub(crate) core: Sessions,
+    pub(crate) shortcuts: Shortcuts,
     pub(crate) alive: bool,
     /// All process starts on this process's disk, up to and including its own.
     pub(crate) history: Vec<StartId>,
@@ -144,10 +145,13 @@ impl Process {
             wal_heartbeats: 0,
         });
         let core = new_core(&local, &seen.collect::<Vec<_>>(), &settings, nonce);
+        let shortcuts = Shortcuts::default();
+        shortcuts.apply(ShortcutChange::Informed((0..SLOTS).map(partition).collect()));
         Self {
             side,
             disk,
             core,
+            shortcuts,
             alive: true,
             history,
             directory: store.directory,

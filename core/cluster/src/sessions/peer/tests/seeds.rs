@@ -36,7 +36,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> std::collections::BTreeMap<&'static s
 #[test]
 fn seeds_keep_every_invariant() {
     let seen: Vec<_> = run_all(0..SEEDS).into_keys().collect();
-    let wanted = ["cloned", "history", "refetch", "stale", "taken"];
+    let wanted = ["cloned", "history", "refetch", "shortcut", "stale", "taken"];
     assert_eq!(seen, wanted, "the seeds must cover exactly these cases");
 }
 
@@ -86,9 +86,12 @@ fn every_broken_rule_is_noticed() {
         (Mutation::KeepSilent, Profile::Faults, &["silence"][..]),
         (Mutation::QueueWithoutBound, Profile::Faults, &["bounded"][..]),
         (Mutation::IgnoreQuota, Profile::Calm, &["bounded"][..]),
+        (Mutation::KeepClosedShortcut, Profile::Faults, &["shortcuts"][..]),
+        (Mutation::DeliverAfterSessionEnd, Profile::Faults, &["shortcuts"][..]),
+        (Mutation::OvertakeQueued, Profile::Faults, &["order", "losses"]),
     ];
-    // Tests in `stories.rs`, `silence.rs`, `campaigns.rs` and `presence.rs` detect the other nine mutations.
-    assert_eq!(table.len() + 9, Mutation::ALL.len(), "each has a row");
+    // Tests in `stories.rs`, `silence.rs`, `campaigns.rs`, `presence.rs` and `sessions/tests.rs` detect the other ten.
+    assert_eq!(table.len() + 10, Mutation::ALL.len(), "each has a row");
     for (mutation, profile, by) in table {
         let found = noticed(mutation, profile);
         assert!(found.is_some_and(|found| by.contains(&found.1)), "{mutation:?}: {found:?}, expected {by:?}");

@@ -147,8 +147,9 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
         SessionsEffect::Reported { .. } => "reported",
         SessionsEffect::WalHeartbeat(_) => "WAL heartbeat",
         SessionsEffect::CallsLost(_) => "calls lost",
+        SessionsEffect::Shortcut(_) => "shortcut",
     };
-    effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
+    effects.iter().map(name).filter(|name| !["timer", "notify", "shortcut"].contains(name)).collect()
 }
 
 #[test]

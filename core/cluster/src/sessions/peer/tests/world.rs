@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use millrace_raft::Message;
 use millrace_replica::Core;
 use millrace_support::{Scheduler, SeededRng};
 use millrace_types::{DirectoryId, Instant, Now, TopicPartition};
@@ -11,11 +12,14 @@ use super::invariant;
 use super::network::{Connection, name, of_name};
 use super::plan::{Plan, Profile};
 use super::process::{
-    CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, accepted, channel, io_event, message, partition, send_event,
+    CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, accepted, broker, channel, io_event, message, partition,
+    send_event,
 };
 use crate::frame::Frame;
-use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
-use crate::sessions::{LinkId, PeerEvent, SessionNotice, SessionsEffect, SessionsEvent, SocketEffect, StoredStart};
+use crate::sessions::codec::{Hello, IncomingFrame, LENGTH_LEN, PeerFrame, PeerMessage, decode, keepalive_frame};
+use crate::sessions::{
+    LinkId, OutgoingFrames, PeerEvent, Sent, SessionNotice, SessionsEffect, SessionsEvent, SocketEffect, StoredStart,
+};
 
 /// The simulated time at which fault injection ends, in microseconds.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
@@ -242,11 +246,32 @@ impl World {
         *frames = (frames.0 + 1, Instant::from_micros(self.now));
         let link = name(connection, end);
         if !greets {
-            return self.io(process, PeerEvent::Frame { connection: link, frame: frame.into() });
+            return self.receive(process, link, frame.into());
         }
         let Ok(PeerFrame::Hello(hello)) = decode(frame) else { panic!("the first frame is a hello") };
         self.hellos[self.processes[process].side] = Some(hello.clone());
         self.step(process, accepted(link, &hello));
+    }
+
+    /// Passes a frame to the replicas of `process` if it has a shortcut, and otherwise to the core.
+    fn receive(&mut self, process: usize, connection: LinkId, frame: IncomingFrame) {
+        let mut delivery = None;
+        let left = if self.plan.takes_shortcuts && self.processes[process].alive {
+            let deliver = |from, messages| delivery = Some(SessionsEffect::Deliver { from, messages });
+            self.processes[process].shortcuts.deliver(connection, frame, deliver)
+        } else {
+            Some(frame)
+        };
+        if let Some(delivery) = delivery {
+            *self.seen.entry("shortcut").or_default() += 1;
+            invariant::at_effect(self, process, &delivery);
+            self.carry_out(process, delivery);
+        }
+        let at = self.instant();
+        self.io(
+            process,
+            left.map_or(PeerEvent::Progress { connection, at }, |frame| PeerEvent::Frame { connection, frame }),
+        );
     }
 
     /// Reports to the process at `end` that the connection is closed.
@@ -284,7 +309,31 @@ impl World {
         let class = slot % CLASSES;
         let records = if class == CONTROL { Frame::new() } else { Frame::from(Bytes::from(vec![1; length])) };
         let message = message(slot, process, serial, records);
-        self.step(process, send_event(self.processes[process].side, message, class == CATCH_UP));
+        let catch_up = class == CATCH_UP;
+        let left =
+            if self.plan.takes_shortcuts { self.send_by_shortcut(process, message, catch_up) } else { Some(message) };
+        if let Some(message) = left {
+            self.step(process, send_event(self.processes[process].side, message, catch_up));
+        }
+    }
+
+    /// Sends a message, a response as part of a stream. Returns the message if the core must send it.
+    fn send_by_shortcut(&mut self, process: usize, mut message: PeerMessage, catch_up: bool) -> Option<PeerMessage> {
+        if let Message::FetchResponse(response) = &mut message.message {
+            response.stream = 1;
+        }
+        let Process { shortcuts, side, .. } = &self.processes[process];
+        let mut frames = OutgoingFrames::default();
+        match shortcuts.send(broker(1 - side), message, catch_up, &mut frames) {
+            Sent::ForCore(message) => return Some(message),
+            Sent::NoSession => self.violate("shortcuts", "the replicas know a session without a route".to_owned()),
+            Sent::Done => {}
+        }
+        for (_, link, frame) in frames.take() {
+            let (connection, end) = of_name(link);
+            self.transmit(connection, end, frame.seal().to_bytes());
+        }
+        None
     }
 
     fn io(&mut self, process: usize, event: PeerEvent) {
@@ -376,6 +425,7 @@ impl World {
                 };
                 *self.seen.entry(name).or_default() += 1;
             }
+            SessionsEffect::Shortcut(change) => self.processes[process].shortcuts.apply(change),
             SessionsEffect::Subsystem { .. } | SessionsEffect::Notify { .. } => {}
             SessionsEffect::Timer(at) => {
                 self.processes[process].timer += 1;

@@ -6,6 +6,7 @@ mod fenced;
 mod healed;
 mod liveness;
 mod losses;
+mod shortcuts;
 mod urgent;
 
 use super::world::World;
@@ -22,7 +23,9 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffe
         SessionsEffect::Notify { notice: SessionNotice::Down { last_received, .. }, .. } => {
             liveness::alternates(world, process, false);
             liveness::is_past(world, process, *last_received);
+            shortcuts::at_notice(world, process);
         }
+        SessionsEffect::Notify { notice: SessionNotice::Up(_), .. } => shortcuts::at_notice(world, process),
         SessionsEffect::Deliver { from, messages } => {
             for message in messages {
                 fenced::message(world, process, *from, message);
@@ -40,6 +43,9 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffe
 
 pub(crate) fn after_step(world: &mut World, process: usize) {
     bounded::queues(world, process);
+    if world.plan.takes_shortcuts {
+        shortcuts::after_step(world, process);
+    }
 }
 
 /// Runs the periodic invariant checks.
