@@ -12,10 +12,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_cluster::leaders::MAX_ELECTIONS;
+use millrace_cluster::sessions::{OutgoingFrames, PeerMessage, Sent, SessionsEvent};
+use millrace_cluster::vitals::is_large_transfer;
 use millrace_node::coordinator::{CoordinatorEvent, CoordinatorId};
 use millrace_node::host::{Address, Context, Message, MetadataInput, Stage, Supervisor, Undeliverable};
+use millrace_raft::ReplicaKey;
 use millrace_replica::{ConnectionId, ReplicaEvent};
-use millrace_types::TopicPartition;
+use millrace_types::{BrokerId, TopicPartition};
 use tokio::sync::Notify;
 
 use super::connections::Connections;
@@ -70,6 +73,8 @@ pub(super) struct ArbiterState {
     stage_countdown: RefCell<Option<Countdown>>,
     /// The messages for other arbiters, indexed by destination arbiter.
     outbox: Vec<RefCell<Vec<ArbiterMessage>>>,
+    /// The messages for other brokers that bypass the sessions actor.
+    frames: RefCell<OutgoingFrames>,
     /// Wakes the task that sends the outbox and the work for the storage threads.
     has_output: Notify,
 }
@@ -109,6 +114,7 @@ impl ArbiterState {
             supervisor: RefCell::default(),
             stage_countdown: RefCell::default(),
             outbox: (0..shared.arbiters.placement.arbiters()).map(|_| RefCell::default()).collect(),
+            frames: RefCell::default(),
             has_output: Notify::new(),
             shared,
         })
@@ -117,10 +123,34 @@ impl ArbiterState {
     /// Sends a message to a core on any arbiter.
     pub(super) fn send(self: &Rc<Self>, message: Message) {
         match self.arbiter_of(message.address()) {
-            Ok(arbiter) if arbiter == self.number => self.deliver(message),
+            Ok(arbiter) if arbiter == self.number && !self.must_pass_inbox(&message) => self.deliver(message),
             Ok(arbiter) => self.outbox[arbiter].borrow_mut().push(ArbiterMessage::Message(message)),
             Err(why) => message.refuse(why, &mut ArbiterHost(self)),
         }
+    }
+
+    /// Frames reach replicas through the inbox. The sessions' notices and frames must not overtake them there.
+    fn must_pass_inbox(&self, message: &Message) -> bool {
+        matches!(message, Message::Replica(..)) && self.sessions.get().is_some_and(|sessions| sessions.is_in_turn.get())
+    }
+
+    /// Sends a replica's message to another broker, past the sessions actor if it has a shortcut.
+    pub(super) fn send_to_peer(self: &Rc<Self>, broker: BrokerId, message: PeerMessage, catch_up: bool) {
+        let bytes = message.records.len();
+        let sent = self.shared.peers.shortcuts.send(broker, message, catch_up, &mut self.frames.borrow_mut());
+        let event = match sent {
+            Sent::Done if is_large_transfer(bytes) => SessionsEvent::Carried(bytes),
+            Sent::Done => return,
+            Sent::NoSession => {
+                self.context.send_budget.arrive(broker, bytes);
+                SessionsEvent::Dropped(broker)
+            }
+            Sent::ForCore(PeerMessage { partition, to, message, records }) => {
+                let to = ReplicaKey { broker, directory: to };
+                SessionsEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
+            }
+        };
+        self.send(Message::Sessions(event));
     }
 
     fn arbiter_of(&self, core: Address) -> Result<usize, Undeliverable> {
@@ -200,7 +230,8 @@ impl ArbiterState {
     /// Has the output for other threads sent after the turns of the actors that are ready now. Those threads then wake
     /// once for a whole request or frame, and its flushes make one group.
     pub(super) fn send_later(&self) {
-        if self.storage.has_work() || self.outbox.iter().any(|batch| !batch.borrow().is_empty()) {
+        let has_messages = || self.outbox.iter().any(|batch| !batch.borrow().is_empty());
+        if self.storage.has_work() || !self.frames.borrow().is_empty() || has_messages() {
             self.has_output.notify_one();
         }
     }
@@ -214,9 +245,12 @@ impl ArbiterState {
         }
     }
 
-    /// Sends the messages for other arbiters and the work for the storage threads. If a destination's inbox is full,
-    /// the calls (requests that expect an answer) among the messages are refused with `ThreadBusy`.
-    fn send_output(self: &Rc<Self>) {
+    /// Sends the frames for other brokers, the messages for other arbiters and the work for the storage threads. If a
+    /// destination's inbox is full, the calls (requests that expect an answer) are refused with `ThreadBusy`.
+    pub(super) fn send_output(self: &Rc<Self>) {
+        for (broker, connection, frame) in self.frames.borrow_mut().take() {
+            self.shared.peers.outlets.send(broker, connection, frame);
+        }
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.arbiters.inbox(arbiter).send_batch(&mut batch.borrow_mut());
             refused.into_iter().for_each(|call| self.refuse(call, Undeliverable::ThreadBusy));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::calls::RoutedAnswer;
-use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_cluster::sessions::{PeerMessage, Refusal, SessionsEvent, ShortcutChange, SocketEffect};
 use millrace_node::Answer;
 use millrace_node::apps::AppCall;
 use millrace_node::audit::AuditEvent;
@@ -92,6 +92,15 @@ impl Network for ArbiterHost<'_> {
         }
     }
 
+    fn change_shortcuts(&mut self, change: ShortcutChange) {
+        let peers = &self.0.shared.peers;
+        if let (Some(sessions), Some((sockets, _))) = (self.0.sessions.get(), &peers.queues) {
+            sockets.send(&mut sessions.for_sockets.borrow_mut());
+        }
+        self.0.send_output();
+        peers.shortcuts.apply(change);
+    }
+
     fn call_store(&mut self, call: millrace_tier::Call) {
         self.0.shared.store.call(call);
     }
@@ -142,7 +151,13 @@ impl Timers for ArbiterHost<'_> {
 
 impl Threads for ArbiterHost<'_> {
     fn send(&mut self, message: Message) {
-        self.0.send(message);
+        match message {
+            Message::Sessions(SessionsEvent::Send { partition, to, message, records, catch_up }) => {
+                let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
+                self.0.send_to_peer(to.broker, message, catch_up);
+            }
+            message => self.0.send(message),
+        }
     }
 
     fn start_partition(&mut self, partition: HostedPartition) {

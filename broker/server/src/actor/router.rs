@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix::{Actor, Context, StreamHandler};
 use futures_util::FutureExt;
+use millrace_cluster::sessions::replica_event;
 use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
 use millrace_storage::Reserve;
@@ -57,6 +58,12 @@ impl Router {
         for arbiter_message in self.batch.drain(..) {
             match arbiter_message {
                 ArbiterMessage::Message(message) => local.deliver(message),
+                ArbiterMessage::Delivery(delivery) => {
+                    for message in delivery.messages {
+                        let (partition, event) = replica_event(delivery.from, local.context.me.key.broker, message);
+                        local.deliver(Message::Replica(partition, event));
+                    }
+                }
                 ArbiterMessage::Accept(accepted) => admission::serve(local, *accepted),
                 ArbiterMessage::Local(request) => local_connection::serve(local, request),
                 ArbiterMessage::Call(call) => own_call::submit(local, *call),
@@ -95,7 +102,7 @@ impl StreamHandler<()> for Router {
     fn handle(&mut self, (): (), _context: &mut Self::Context) {
         let more = self.completions();
         self.messages();
-        if let Some(sessions) = self.local.sessions.get() {
+        if let Some(sessions) = self.local.sessions.get().filter(|sessions| sessions.arrivals.has_work()) {
             sessions.take_arrivals();
         }
         self.local.send_later();

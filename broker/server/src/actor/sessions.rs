@@ -14,7 +14,7 @@ use super::arbiter::{ArbiterHost, ArbiterState};
 use super::sessions_handle::SessionsHandle;
 use super::turn::{self, Behaviour, TurnOutcome};
 use crate::metrics::gauge_value;
-use crate::peer::handoff::{SocketEvent, SocketEventQueue, SocketQueue};
+use crate::peer::handoff::{Charge, SocketEvent, SocketEventQueue, SocketQueue};
 use crate::state::PeerReport;
 
 /// How often the session statistics for metrics and the HTTP interface are published while no session changes.
@@ -39,7 +39,7 @@ pub(super) fn start(local: &Rc<ArbiterState>, parts: SessionsParts) {
     let is_first = local.sessions.set(Rc::clone(&handle)).is_ok();
     debug_assert!(is_first, "a broker has one actor for its sessions");
     handle.push(SessionsEvent::Start);
-    turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets }, mailbox, local);
+    turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets, charges: Vec::new() }, mailbox, local);
     handle.take_arrivals();
     actix_rt::spawn(measure_lag(handle, lag_interval));
 }
@@ -57,6 +57,8 @@ struct SessionsActor {
     hosted: HostedSessions,
     handle: Rc<SessionsHandle>,
     sockets: Arc<SocketQueue>,
+    /// The charges of this turn's frames. Their end tells a connection that later frames cannot overtake these.
+    charges: Vec<Charge>,
 }
 
 impl Behaviour for SessionsActor {
@@ -65,17 +67,17 @@ impl Behaviour for SessionsActor {
     const TAKES_BACKLOG: bool = true;
 
     fn step(&mut self, now: Now, arrival: SocketEvent, local: &Rc<ArbiterState>) {
+        self.handle.is_in_turn.set(true);
         if matches!(arrival.event, SessionsEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
             self.handle.leaders_due.set(Instant::NEVER);
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
         }
         self.hosted.step(now, arrival.event, &mut ArbiterHost(local));
-        // Until now, the handled frame has counted against the memory budget of its peer connection. Release that
-        // charge, so that the socket thread can read more frames.
-        drop(arrival.charge);
+        self.charges.extend(arrival.charge);
     }
 
     fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
+        self.handle.is_in_turn.set(true);
         for event in self.handle.for_leaders.take() {
             self.hosted.step_leaders(now, event, &mut ArbiterHost(local));
         }
@@ -91,7 +93,12 @@ impl Behaviour for SessionsActor {
             self.hosted.step_gossip(now, input, &mut ArbiterHost(local));
         }
         self.hosted.end_turn(now, &mut ArbiterHost(local));
+        self.handle.is_in_turn.set(false);
         self.sockets.send(&mut self.handle.for_sockets.borrow_mut());
+        if !self.charges.is_empty() {
+            local.send_output();
+            self.charges.clear();
+        }
         if now.instant >= self.handle.next_report.get() {
             self.handle.next_report.set(now.instant.after(REPORT_INTERVAL));
             local
@@ -100,7 +107,9 @@ impl Behaviour for SessionsActor {
                 .routed_calls
                 .set(gauge_value(self.hosted.pending_calls() + local.shared.peers.calls.pending()));
             let core = self.hosted.core();
-            local.shared.peers.set_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
+            let outlets = &local.shared.peers.outlets;
+            let sessions = core.status().map(|(broker, status)| (broker, outlets.complete(broker, status))).collect();
+            local.shared.peers.set_report(PeerReport { sessions, waiting: core.waiting() });
         }
         if self.handle.waiting() == 0 {
             self.handle.draining.borrow_mut().clear();

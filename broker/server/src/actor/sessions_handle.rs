@@ -39,6 +39,8 @@ pub(super) struct SessionsHandle {
     pub(super) for_calls: RefCell<Vec<CallsEvent>>,
     /// Socket effects collected during this turn. Each thread of the peer sockets gets its share as one batch.
     pub(super) for_sockets: RefCell<Vec<SocketEffect>>,
+    /// Whether the actor is taking a turn.
+    pub(super) is_in_turn: Cell<bool>,
     /// Requests to signal when the actor is idle. Each countdown is dropped once the actor has handled all queued
     /// events.
     pub(super) draining: RefCell<Vec<Countdown>>,
@@ -86,13 +88,18 @@ impl SessionsHandle {
             for_leaders: RefCell::default(),
             for_calls: RefCell::default(),
             for_sockets: RefCell::default(),
+            is_in_turn: Cell::new(false),
             draining: RefCell::default(),
             next_report: Cell::new(Instant::ZERO),
             refusals: RefCell::default(),
         }
     }
 
+    /// Queues an event. The first of a turn follows the news of the sockets, so that no busy peer seems silent.
     pub(super) fn push(&self, event: SessionsEvent) {
+        if self.waiting() == 0 {
+            self.take_arrivals();
+        }
         self.mailbox.push(event.into());
     }
 

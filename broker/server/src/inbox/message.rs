@@ -17,6 +17,7 @@ use super::countdown::Countdown;
 use crate::net::hang_up::HangUp;
 use crate::net::limits::Permit;
 use crate::net::unauthenticated_clients::{Eviction, UnauthenticatedGuard};
+use crate::peer::deliveries::Delivery;
 use crate::tls::ListenerSecurity;
 
 /// Work for an arbiter. If a variant carries a [`Countdown`], the arbiter drops it to signal that the work is done.
@@ -25,6 +26,8 @@ use crate::tls::ListenerSecurity;
 pub enum ArbiterMessage {
     /// Deliver a message to a core.
     Message(Message),
+    /// Deliver messages of another broker to replicas.
+    Delivery(Delivery),
     /// Serve a client.
     Accept(Box<AcceptedSocket>),
     /// Serve a request that the broker sends to itself.

@@ -124,6 +124,10 @@ pub(crate) fn sockets(
     member::start(shared, tls.clone(), me, config.peering.seeds.clone(), visiting);
     let common = PeerContext {
         arrivals: Arc::clone(arrivals),
+        shortcuts: Arc::clone(&shared.peers.shortcuts),
+        placement: shared.arbiters.placement,
+        inboxes: (0..shared.arbiters.placement.arbiters()).map(|one| Arc::clone(shared.arbiters.inbox(one))).collect(),
+        outlets: Arc::clone(&shared.peers.outlets),
         meters: shared.meters.peers.clone(),
         watchdog: Arc::clone(&shared.arbiters.watchdog),
         clock: shared.clock,
@@ -140,7 +144,6 @@ pub(crate) fn sockets(
         cluster_id: identity.cluster_id.clone(),
         broker: shared.me().key.broker,
         channels: shared.node.settings.replica_fetchers,
-        arbiters: shared.arbiters.placement.arbiters(),
     };
     PeerThreads::start(parts).map(Some).map_err(StartError::Thread)
 }

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use millrace_cluster::Directory;
+use millrace_cluster::sessions::Shortcuts;
 
 use super::ends::SocketHandles;
 use super::handoff::SocketEventQueue;
+use super::outlet::Outlets;
 use super::tls::PeerTls;
 use crate::clock::Clock;
+use crate::inbox::Inbox;
+use crate::inbox::placement::Placement;
 use crate::metrics::PeerMeters;
 use crate::watchdog::Watchdog;
 
@@ -16,6 +20,12 @@ use crate::watchdog::Watchdog;
 pub(crate) struct PeerContext {
     /// Events for the sessions actor.
     pub(crate) arrivals: Arc<SocketEventQueue>,
+    /// Tells which frames may bypass that actor.
+    pub(crate) shortcuts: Arc<Shortcuts>,
+    pub(crate) placement: Placement,
+    /// The inbox of each arbiter.
+    pub(crate) inboxes: Arc<[Arc<Inbox>]>,
+    pub(crate) outlets: Arc<Outlets>,
     pub(crate) meters: PeerMeters,
     /// Tells whether an arbiter hangs.
     pub(crate) watchdog: Arc<Watchdog>,

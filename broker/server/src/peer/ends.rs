@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::net::TcpStream;
+use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use millrace_cluster::sessions::LinkId;
 use millrace_storage::platform;
@@ -16,18 +18,19 @@ use parking_lot::Mutex;
 /// A duplicate file descriptor for each peer connection, so that any thread can poll it for a close.
 #[derive(Debug, Default)]
 pub(crate) struct SocketHandles {
-    links: Mutex<BTreeMap<LinkId, (BrokerId, OwnedFd)>>,
+    links: Mutex<BTreeMap<LinkId, (BrokerId, Arc<TcpStream>)>>,
 }
 
 impl SocketHandles {
-    /// Starts watching a connection to `broker` for a close, until [`SocketHandles::remove`] is called.
+    /// Starts watching a connection to `broker` for a close, until [`SocketHandles::remove`] is called. Returns the
+    /// duplicate of its socket.
     ///
     /// # Errors
     /// When the process has no descriptor left.
-    pub(super) fn add(&self, link: LinkId, broker: BrokerId, stream: &impl AsFd) -> io::Result<()> {
-        let second = stream.as_fd().try_clone_to_owned()?;
-        self.links.lock().insert(link, (broker, second));
-        Ok(())
+    pub(super) fn add(&self, link: LinkId, broker: BrokerId, stream: &impl AsFd) -> io::Result<Arc<TcpStream>> {
+        let second = Arc::new(TcpStream::from(stream.as_fd().try_clone_to_owned()?));
+        self.links.lock().insert(link, (broker, Arc::clone(&second)));
+        Ok(second)
     }
 
     /// Stops watching a connection that has ended.
@@ -51,7 +54,7 @@ impl SocketHandles {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpListener;
 
     use super::*;
 

@@ -30,7 +30,7 @@ pub const SOCKET_QUEUE_BOUND: usize = 65_536;
 /// The most datagrams that wait in each direction. Further ones are dropped, as a network would drop them.
 const DATAGRAM_BOUND: usize = 1_024;
 
-/// Reading from a connection pauses while more than this many of its bytes wait for the sessions actor.
+/// Reading from a connection pauses while this many of its bytes wait for the sessions actor, or for the arbiters.
 const READ_BOUND: usize = 4 << 20;
 
 /// The memory overhead charged for each queued frame, on top of its length.
@@ -162,7 +162,7 @@ impl ThreadQueue {
     }
 }
 
-/// The memory of one connection's frames that the actor has not handled yet.
+/// The memory of one connection's frames that their receivers have not handled yet.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     used: AtomicUsize,
@@ -174,6 +174,13 @@ impl Budget {
     /// even a frame above the bound gets through.
     pub(crate) async fn room(&self) {
         while self.used.load(Ordering::Acquire) >= READ_BOUND {
+            self.freed.notified().await;
+        }
+    }
+
+    /// Waits until all frames are handled.
+    pub(crate) async fn emptied(&self) {
+        while self.used.load(Ordering::Acquire) > 0 {
             self.freed.notified().await;
         }
     }
@@ -196,7 +203,7 @@ pub(crate) struct Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         let before = self.budget.used.fetch_sub(self.bytes, Ordering::AcqRel);
-        if before >= READ_BOUND {
+        if before >= READ_BOUND || before == self.bytes {
             self.budget.freed.notify_one();
         }
     }
@@ -256,6 +263,11 @@ impl SocketEventQueue {
         drop(datagrams);
         self.inbox.wake();
         true
+    }
+
+    /// Whether anything waits that must wake the sessions actor.
+    pub(crate) fn has_work(&self) -> bool {
+        self.len() > 0 || self.has_datagrams()
     }
 
     pub(crate) fn has_datagrams(&self) -> bool {

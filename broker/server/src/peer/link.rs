@@ -3,13 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::pending;
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures_util::FutureExt;
 use millrace_cluster::sessions::{
     IncomingFrame, LinkId, MAX_FRAME, OutgoingFrame, PeerEvent, SessionsEvent, UNREPORTED_BYTES, frame_size,
@@ -18,12 +18,12 @@ use millrace_cluster::sessions::{
 use millrace_types::BrokerId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::common::PeerContext;
-use super::handoff::{Budget, SocketEvent};
+use super::deliveries::Deliveries;
+use super::outlet::{self, Outlet};
 use super::stream::PeerStream;
 use super::tls::advice::advice;
 use super::tls::{PeerCertificate, PeerTls};
@@ -48,9 +48,6 @@ const KEEPALIVE_BYTES: usize = 256 << 10;
 /// catches up could delay their records and keepalives.
 const TURN_BYTES: usize = 256 << 10;
 
-/// The maximum number of buffers in one vectored write.
-const CHUNKS_PER_WRITE: usize = 64;
-
 /// `TCP_USER_TIMEOUT`: how long sent bytes may stay unacknowledged before the kernel closes the connection.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,7 +58,7 @@ enum CloseRequest {
     Open,
     /// Close after sending the queued frames. The sessions actor requested the close, so it is not notified.
     Drain,
-    /// Reset at once, and notify the sessions.
+    /// Reset at once, and notify the sessions. A full outlet has the same effect.
     GiveUp,
 }
 
@@ -69,29 +66,26 @@ enum CloseRequest {
 pub(super) struct Link {
     pub(super) id: LinkId,
     broker: BrokerId,
+    /// The frames of the sessions actor.
     out: RefCell<VecDeque<OutgoingFrame>>,
+    /// The frames of the arbiters.
+    outlet: Arc<Outlet>,
     keepalive: Cell<Option<Duration>>,
     end: Cell<CloseRequest>,
-    /// Wakes the writer when a frame is queued or an end is requested.
-    changed: Notify,
-    ended: Notify,
-    budget: Arc<Budget>,
     /// The certificate of the other broker; `None` without TLS.
     certified: RefCell<Option<PeerCertificate>>,
 }
 
 impl Link {
     /// A connection with `broker`.
-    pub(super) fn new(id: LinkId, broker: BrokerId) -> Rc<Self> {
+    pub(super) fn new(id: LinkId, broker: BrokerId, outlet: Arc<Outlet>) -> Rc<Self> {
         Rc::new(Self {
             id,
             broker,
             out: RefCell::default(),
+            outlet,
             keepalive: Cell::new(None),
             end: Cell::new(CloseRequest::Open),
-            changed: Notify::new(),
-            ended: Notify::new(),
-            budget: Arc::default(),
             certified: RefCell::default(),
         })
     }
@@ -100,7 +94,7 @@ impl Link {
     pub(super) fn write(&self, frame: OutgoingFrame) {
         if self.end.get() == CloseRequest::Open {
             self.out.borrow_mut().push_back(frame);
-            self.changed.notify_one();
+            self.outlet.changed.notify_one();
         }
     }
 
@@ -108,7 +102,7 @@ impl Link {
     pub(super) fn keep_alive(&self, every: Duration) {
         // A timer needs an interval above zero.
         self.keepalive.set(Some(every.max(Duration::from_millis(1))));
-        self.changed.notify_one();
+        self.outlet.changed.notify_one();
     }
 
     /// Closes the connection once the queued frames are sent.
@@ -124,8 +118,8 @@ impl Link {
     fn finish(&self, end: CloseRequest) {
         if self.end.get() == CloseRequest::Open {
             self.end.set(end);
-            self.changed.notify_one();
-            self.ended.notify_one();
+            self.outlet.changed.notify_one();
+            self.outlet.ended.notify_one();
         }
     }
 
@@ -144,7 +138,9 @@ impl Link {
     pub(super) async fn run(&self, common: &PeerContext, stream: PeerStream, forget: impl FnOnce()) {
         match stream {
             PeerStream::Plain(mut stream) => {
-                self.watch(common, &stream);
+                if let Some(second) = self.watch(common, &stream) {
+                    self.outlet.share(second);
+                }
                 let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
                 plain.increment(1);
                 self.serve(common, stream.split(), forget).await;
@@ -159,10 +155,12 @@ impl Link {
         }
     }
 
-    fn watch(&self, common: &PeerContext, stream: &TcpStream) {
-        if let Err(error) = common.ends.add(self.id, self.broker, stream) {
-            tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket to poll for disconnects");
-        }
+    /// Lets other threads poll the socket for its end. Returns its duplicate.
+    fn watch(&self, common: &PeerContext, stream: &TcpStream) -> Option<Arc<std::net::TcpStream>> {
+        let second = common.ends.add(self.id, self.broker, stream);
+        second
+            .inspect_err(|error| tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket"))
+            .ok()
     }
 
     async fn serve(
@@ -175,7 +173,7 @@ impl Link {
         let ended = {
             let mut writing = pin!(self.writing(common, write));
             let (ended, wrote) = tokio::select! {
-                () = self.ended.notified() => (Ok(()), false),
+                () = self.outlet.ended.notified() => (Ok(()), false),
                 ended = self.reading(common, read) => (ended, false),
                 ended = &mut writing => (ended, true),
             };
@@ -201,42 +199,30 @@ impl Link {
         }
     }
 
-    /// Seals only a few queued frames into `chunks` at a time, so that a keepalive can be sent in between.
-    fn next_chunks(&self, chunks: &mut VecDeque<Bytes>) {
-        let mut out = self.out.borrow_mut();
-        let mut bytes = 0;
-        while let Some(frame) = out.pop_front_if(|frame| bytes == 0 || bytes + frame.size() <= KEEPALIVE_BYTES) {
-            bytes += frame.size();
-            chunks.extend(frame.seal().into_chunks());
-        }
-    }
-
     fn tell(&self, common: &PeerContext, event: PeerEvent) {
         common.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
-    /// Passes received frames to the sessions actor, starting with any already buffered in `reader`.
+    /// Passes received frames on.
     ///
-    /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
+    /// A keepalive is passed on only if it is the connection's first frame. The sessions actor does not need the others: every
     /// read is already reported to it as a sign of life, even in the middle of a long frame.
     async fn reading(&self, common: &PeerContext, mut read: impl AsyncRead + Unpin) -> io::Result<()> {
         let mut turn = TurnBudget::default();
         let mut reader = FrameReader::new(MAX_FRAME);
         reader.trust();
         let mut greeted = false;
+        let mut deliveries = Deliveries::new(common, self.id, self.broker);
         loop {
             while let Some(frame) = next_frame(&mut reader)? {
                 if greeted && is_keepalive(&frame) {
                     continue;
                 }
                 greeted = true;
-                self.budget.room().await;
-                let frame = IncomingFrame::from(frame);
-                let charge = Some(self.budget.charge(frame.memory()));
-                let event = PeerEvent::Frame { connection: self.id, frame };
-                common.arrivals.push(SocketEvent { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
+                deliveries.room().await;
+                deliveries.pass_on(IncomingFrame::from(frame)).await;
             }
-            self.budget.room().await;
+            deliveries.room().await;
             let count = read_some(&mut read, &mut reader, common).await?;
             if count == 0 {
                 return Ok(());
@@ -247,14 +233,26 @@ impl Link {
     }
 
     /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
+    ///
+    /// The frames of the sessions actor and those of the outlet take turns, so that neither waits for the other's backlog.
     async fn writing(&self, common: &PeerContext, mut write: impl AsyncWrite + Unpin) -> io::Result<()> {
         let mut turn = TurnBudget::default();
-        let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
         let mut tick = 0;
         let mut unreported = 0;
         let mut due = false;
+        let mut is_turn_of_outlet = false;
+        let count = |written: usize| common.meters.bytes_out.increment(written as u64);
+        // The sessions actor learns only of the bytes that it has queued itself.
+        let mut report = |written: usize| {
+            count(written);
+            unreported += written;
+            if unreported >= UNREPORTED_BYTES {
+                self.tell(common, PeerEvent::Written { connection: self.id, bytes: std::mem::take(&mut unreported) });
+            }
+        };
         loop {
+            write_all(&mut write, self.outlet.claim().await, &mut turn, count).await?;
             if let (None, Some(every)) = (&beat, self.keepalive.get()) {
                 beat = Some(beats(common.clock, every));
                 due = true;
@@ -262,33 +260,28 @@ impl Link {
             let mut is_due = || beat.as_mut().is_some_and(|beat| beat.tick().now_or_never().is_some());
             if std::mem::take(&mut due) || is_due() {
                 tick += 1;
-                // The sessions actor did not queue this keepalive, so its bytes are not reported to the actor as
-                // written.
                 write.write_all(&keepalive_frame(tick)).await?;
             }
-            self.next_chunks(&mut chunks);
-            while !chunks.is_empty() {
-                let written = write_some(&mut write, &mut chunks).await?;
-                common.meters.bytes_out.increment(written as u64);
-                unreported += written;
-                if unreported >= UNREPORTED_BYTES {
-                    self.tell(
-                        common,
-                        PeerEvent::Written { connection: self.id, bytes: std::mem::take(&mut unreported) },
-                    );
-                }
-                turn.spend(written).await;
+            is_turn_of_outlet = self.out.borrow().is_empty() || (!is_turn_of_outlet && self.outlet.has_frames());
+            if is_turn_of_outlet {
+                write_all(&mut write, seal_some(|fits| self.outlet.pop_if(fits)), &mut turn, count).await?;
+            } else {
+                let chunks = seal_some(|fits| self.out.borrow_mut().pop_front_if(|frame| fits(frame.size())));
+                write_all(&mut write, chunks, &mut turn, &mut report).await?;
             }
             // TLS keeps encrypted bytes that the kernel has not taken, and sends them only with a later write or flush.
             write.flush().await?;
             if !self.out.borrow().is_empty() {
                 continue;
             }
-            if self.end.get() != CloseRequest::Open {
+            if self.end.get() != CloseRequest::Open && !self.outlet.has_frames() {
                 return write.shutdown().await;
             }
+            if !self.outlet.release() {
+                continue;
+            }
             tokio::select! {
-                () = self.changed.notified() => {}
+                () = self.outlet.changed.notified() => {}
                 () = next_beat(&mut beat) => due = true,
             }
         }
@@ -365,20 +358,37 @@ async fn read_some(
 
 /// Writes as many bytes as the kernel takes, and removes them from `chunks`.
 async fn write_some(write: &mut (impl AsyncWrite + Unpin), chunks: &mut VecDeque<Bytes>) -> io::Result<usize> {
-    let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
-    let count = chunks.iter().zip(&mut slices).map(|(chunk, slice)| *slice = IoSlice::new(chunk)).count();
-    let written = write.write_vectored(slices.get(..count).unwrap_or(&[])).await?;
+    let written = write.write_vectored(&outlet::slices(chunks)).await?;
     if written == 0 {
         return Err(io::ErrorKind::WriteZero.into());
     }
-    let mut left = written;
-    while let Some(first) = chunks.front_mut() {
-        if first.len() > left {
-            first.advance(left);
-            break;
-        }
-        left -= first.len();
-        chunks.pop_front();
-    }
+    outlet::advance(chunks, written);
     Ok(written)
+}
+
+/// Writes all `chunks`, and calls `report` with the bytes of each write.
+async fn write_all(
+    write: &mut (impl AsyncWrite + Unpin),
+    mut chunks: VecDeque<Bytes>,
+    turn: &mut TurnBudget,
+    mut report: impl FnMut(usize),
+) -> io::Result<()> {
+    while !chunks.is_empty() {
+        let written = write_some(write, &mut chunks).await?;
+        report(written);
+        turn.spend(written).await;
+    }
+    Ok(())
+}
+
+/// Seals only a few frames at a time, so that a keepalive can be sent in between. `pop_if` takes the next frame if its
+/// size passes the test.
+fn seal_some(mut pop_if: impl FnMut(&dyn Fn(usize) -> bool) -> Option<OutgoingFrame>) -> VecDeque<Bytes> {
+    let mut chunks = VecDeque::new();
+    let mut bytes = 0;
+    while let Some(frame) = pop_if(&|size| bytes == 0 || bytes + size <= KEEPALIVE_BYTES) {
+        bytes += frame.size();
+        chunks.extend(frame.seal().into_chunks());
+    }
+    chunks
 }

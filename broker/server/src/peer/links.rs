@@ -63,7 +63,7 @@ impl Links {
 
     /// Serves a new connection. The sessions actor learns of it only now, so no effect can arrive before it.
     pub(super) fn open(self: &Rc<Self>, OpenedConnection { id, broker, stream, event, permit }: OpenedConnection) {
-        let link = Link::new(id, broker);
+        let link = Link::new(id, broker, self.common.outlets.add(id, broker, self.common.meters.bytes_out.clone()));
         let links = Rc::clone(self);
         self.links.borrow_mut().insert(id, Rc::clone(&link));
         self.common.meters.connections.increment(1);
@@ -77,6 +77,7 @@ impl Links {
     /// Removes a connection that has ended.
     fn forget(&self, id: LinkId) {
         self.common.ends.remove(id);
+        self.common.outlets.remove(id);
         if self.links.borrow_mut().remove(&id).is_some() {
             self.common.meters.connections.decrement(1);
         }

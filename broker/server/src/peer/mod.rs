@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! arbiter: actor of the sessions <- event queue <- | control thread | <-> control channels, dials, gossip
-//!                                -> SocketQueue -> | record threads | <-> channels with records
+//!                                -> SocketQueue -> |                |
+//! arbiters: replicas             <- deliveries  <- | record threads | <-> channels with records
+//!                                -> outlets     -> |                |
 //! ```
 //!
 //! `millrace_cluster::sessions` has the format of the frames. This module splits incoming bytes into frames and decodes
@@ -13,6 +15,7 @@
 pub(crate) mod common;
 pub(crate) mod control;
 mod datagrams;
+pub(crate) mod deliveries;
 mod dial;
 pub(crate) mod discovery;
 pub(crate) mod ends;
@@ -23,6 +26,7 @@ mod links;
 mod listen;
 mod names;
 mod opened;
+pub(crate) mod outlet;
 pub(crate) mod peer_acceptor;
 pub(crate) mod stream;
 pub(crate) mod thread;

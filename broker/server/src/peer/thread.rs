@@ -47,8 +47,6 @@ pub(crate) struct Parts {
     pub(crate) broker: BrokerId,
     /// `num.replica.fetchers`.
     pub(crate) channels: u8,
-    /// The number of arbiters.
-    pub(crate) arbiters: usize,
 }
 
 /// A handle to the running threads.
@@ -72,7 +70,7 @@ impl PeerThreads {
         for number in 1..=queue.record_threads() {
             let queue = Arc::clone(&queue);
             let common = parts.common.clone();
-            let arbiters = parts.arbiters;
+            let arbiters = common.placement.arbiters();
             threads.push(spawn(format!("peers-{number}"), 1, async move || {
                 let links = Links::new(common, Some(arbiters + number - 1));
                 links.serve(queue.of_thread(number), |_| {}).await;
@@ -110,7 +108,7 @@ fn spawn(name: String, blocking: usize, work: impl AsyncFnOnce() + Send + 'stati
 }
 
 async fn control(parts: Parts, handshakes: Handshakes) {
-    let Parts { listener, members, inbound_connections, queue, common, cluster_id, broker, channels, .. } = parts;
+    let Parts { listener, members, inbound_connections, queue, common, cluster_id, broker, channels } = parts;
     let io = Rc::new(Io {
         members,
         inbound_connections,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use millrace_cluster::sessions::PeerStatus;
+use millrace_cluster::sessions::{PeerStatus, Shortcuts};
 use millrace_replica::{SEND_BUDGET_BYTES, SendBudget};
 use millrace_types::BrokerId;
 
@@ -12,6 +12,7 @@ use crate::calls::CallRouter;
 use crate::config::Members;
 use crate::peer::ends::SocketHandles;
 use crate::peer::handoff::{SocketEventQueue, SocketQueue};
+use crate::peer::outlet::Outlets;
 use crate::peer::tls::PeerTls;
 
 /// The other brokers, and the queues to them.
@@ -21,6 +22,10 @@ pub struct PeerState {
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queues to and from the threads of the peer sockets; `None` if `peer.listener` is off.
     pub queues: Option<(Arc<SocketQueue>, Arc<SocketEventQueue>)>,
+    /// Tells which messages of replicas may bypass the sessions actor.
+    pub(crate) shortcuts: Arc<Shortcuts>,
+    /// Takes the frames of those messages.
+    pub(crate) outlets: Arc<Outlets>,
     /// The protection of connections to other brokers; `None` if `peer.listener` is off.
     pub(crate) tls: Option<PeerTls>,
     /// Lets any thread check whether a peer has closed its connections.
@@ -43,13 +48,16 @@ impl PeerState {
         let inbox = arbiters.inbox(arbiters.placement.sessions());
         let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), SocketEventQueue::new(Arc::clone(inbox)));
         let queues = tls.is_some().then(queues);
+        let send_budget = Arc::new(SendBudget::new(SEND_BUDGET_BYTES).with_windows(windows.min(4 * SEND_BUDGET_BYTES)));
         Self {
             calls: CallRouter::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals)), calls),
             members: members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
             queues,
             tls,
             ends: Arc::default(),
-            send_budget: Arc::new(SendBudget::new(SEND_BUDGET_BYTES).with_windows(windows.min(4 * SEND_BUDGET_BYTES))),
+            shortcuts: Arc::default(),
+            outlets: Arc::new(Outlets::new(Arc::clone(&send_budget))),
+            send_budget,
             report: ArcSwap::default(),
         }
     }
