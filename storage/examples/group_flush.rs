@@ -45,7 +45,7 @@ fn round(handle: &StorageHandle, files: &[FileRef], number: u64) -> Result<Durat
         let tp = TopicPartition::new(TopicId(Uuid::nil()), partition);
         let work = FlushWork::of_file(Arc::clone(file), number as i64);
         let report = report.clone();
-        let done = Box::new(move |result| drop(report.send(result)));
+        let done = Arc::new(move |_, result| drop(report.send(result)));
         handle.flush(FlushJob { tp, work, done })?;
     }
     for _ in files {

@@ -46,16 +46,19 @@ pub use cleaner::{Cleaner, CleanerStats, Ticket};
 pub use compaction::{Pass, PassEnd, PassResult};
 pub use config::{CompactionConfig, ConditionalConfig, LogConfig, QueueConfig, TierSizes};
 pub use corruption::{CORRUPTION_ADVICE, Corruption, name_corruption};
+pub use disk::{mapped_bytes, release_idle_mappings};
 pub use disk::{
     CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, WriteGuarantee, mapped_count, send_mapped,
 };
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, RESERVE_DIR, Reserve, STAGED_RECORDS, Space, UsageCount};
-pub use disk::{mapped_bytes, release_idle_mappings};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
 pub use failure::{Activity, Failure};
 pub use flush_work::{FlushWork, JournalEntry};
-pub use flusher::{FlushJob, JobCallback, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
+pub use flusher::{
+    FlushJob, FlushListener, FlushedLog, JobCallback, QueueFull, StorageHandle, StorageJob, StorageOptions,
+    StorageStats,
+};
 pub use flusher::{StatsSnapshot, StorageThreads, WaitingFlushes};
 pub use integrity::{
     CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, IntegritySnapshot, ScrubPermit, ScrubPosition, ScrubTurn,

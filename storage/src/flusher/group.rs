@@ -13,7 +13,7 @@ use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
 use super::cost::Costs;
-use super::job::JobCallback;
+use super::job::{FlushListener, FlushedLog};
 use super::queues::{FlushMessage, Gate};
 use super::sleep::receive;
 use super::stats::StorageStats;
@@ -31,8 +31,8 @@ const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// After a group of so many logs the thread yields before it sleeps, so that the arbiters fill the next one.
 const BUSY_GROUP: usize = 4;
 
-/// The flush of one log, with its callback and its ticket.
-type Job = (TopicPartition, FlushWork, (JobCallback, u64));
+/// The flush of one log, with its listener and its ticket.
+type Job = (TopicPartition, FlushWork, (FlushListener, u64));
 
 /// The state of the group commit's thread.
 pub(super) struct GroupCommit {
@@ -116,15 +116,23 @@ impl GroupCommit {
         StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));
     }
 
-    /// Passes `result` to each job, and then notes it in the write-ahead log. No acknowledgement waits for that note.
+    /// Passes `result` to each listener, and then notes it in the write-ahead log. No acknowledgement waits for that note.
     fn answer(&self, group: Vec<Job>, result: Result<(), DiskError>) {
         let mut ends = Vec::with_capacity(group.len());
+        // An arbiter that woke for its first flush would acknowledge it in a frame of its own.
+        let mut listeners: Vec<(FlushListener, Vec<FlushedLog>)> = Vec::new();
         for (partition, work, (done, ticket)) in group {
             if result.is_ok() || !work.rewritten {
                 ends.push((partition, work.upto, ticket));
             }
-            drop(work);
-            done(result.clone());
+            let log = FlushedLog::of(partition, &work);
+            match listeners.iter_mut().rfind(|(listener, _)| Arc::ptr_eq(listener, &done)) {
+                Some((_, logs)) => logs.push(log),
+                None => listeners.push((done, vec![log])),
+            }
+        }
+        for (listener, logs) in listeners {
+            listener(logs, result.clone());
         }
         match result {
             Ok(()) => self.wal.record_flushed(ends),

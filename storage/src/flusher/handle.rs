@@ -1,5 +1,6 @@
 //! Sending jobs to the storage threads.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,7 +12,6 @@ use super::queues::{FlushMessage, JobMessage, Queues};
 use super::stats::StorageStats;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
-use crate::flush_work::FlushWork;
 use crate::shared_journal::SharedJournal;
 use crate::wal;
 
@@ -33,34 +33,35 @@ impl StorageHandle {
     /// # Errors
     /// [`QueueFull`]: the job is dropped, `done` is not called.
     pub fn flush(&self, job: FlushJob) -> Result<(), QueueFull> {
-        self.offer_flush(job).map_err(|(error, _)| error)
+        self.offer_flushes(&mut VecDeque::from([job]))
     }
 
-    /// Like [`StorageHandle::flush`], but returns the work to the caller if it cannot be queued.
+    /// Like [`StorageHandle::flush`], for several jobs that are to get into one group.
     ///
     /// # Errors
-    /// [`QueueFull`], and the work.
-    pub fn offer_flush(&self, FlushJob { tp, work, done }: FlushJob) -> Result<(), (QueueFull, Box<FlushWork>)> {
+    /// [`QueueFull`]: the job that was refused and all later ones stay in `jobs`.
+    pub fn offer_flushes(&self, jobs: &mut VecDeque<FlushJob>) -> Result<(), QueueFull> {
         let mut gate = self.0.gate.lock();
-        let capacity = self.0.flush_capacity;
-        let waiting = gate.flushes.flushes().len();
         if gate.closed {
-            return Err((QueueFull::Stopped, Box::new(work)));
+            return Err(QueueFull::Stopped);
         }
+        let capacity = self.0.flush_capacity;
+        let is_first = gate.flushes.flushes().is_empty();
         // A job that follows adds at most one for each log of the running group. Refused, such jobs would pile up.
-        if waiting >= capacity && !work.follows {
-            return Err((QueueFull::Full { queue: "flush", capacity }, Box::new(work)));
-        }
-        gate.tickets += 1;
-        let answer = (done, gate.tickets);
-        if gate.flushes.push(tp, work, answer).is_none() {
-            self.0.stats.flushes_waiting.fetch_add(1, Ordering::Release);
+        while let Some(FlushJob { tp, work, done }) =
+            jobs.pop_front_if(|job| gate.flushes.flushes().len() < capacity || job.work.follows)
+        {
+            gate.tickets += 1;
+            let answer = (done, gate.tickets);
+            if gate.flushes.push(tp, work, answer).is_none() {
+                self.0.stats.flushes_waiting.fetch_add(1, Ordering::Release);
+            }
         }
         drop(gate);
-        if waiting == 0 {
+        if is_first {
             let _already_woken = self.0.flushes.try_send(FlushMessage::Waiting);
         }
-        Ok(())
+        if jobs.is_empty() { Ok(()) } else { Err(QueueFull::Full { queue: "flush", capacity }) }
     }
 
     /// Queues a durable write of `records` to the write-ahead log.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use millrace_types::TopicPartition;
+use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 use thiserror::Error;
 
 use crate::disk::DiskError;
@@ -12,14 +12,36 @@ use crate::flush_work::FlushWork;
 /// Called once, on a storage thread, with the result of a job.
 pub type JobCallback = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
+/// Called on a storage thread, once for each group, with the flushes that share this listener and with their result.
+pub type FlushListener = Arc<dyn Fn(Vec<FlushedLog>, Result<(), DiskError>) + Send + Sync>;
+
+/// A flush that has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FlushedLog {
+    /// The partition.
+    pub tp: TopicPartition,
+    /// [`FlushWork::upto`].
+    pub upto: Offset,
+    /// [`FlushWork::epoch`].
+    pub epoch: LeaderEpoch,
+}
+
+impl FlushedLog {
+    /// The end of the flush `work` of `tp`.
+    #[must_use]
+    pub const fn of(tp: TopicPartition, work: &FlushWork) -> Self {
+        Self { tp, upto: work.upto, epoch: work.epoch }
+    }
+}
+
 /// A partition's request to make its records durable.
 pub struct FlushJob {
     /// The partition.
     pub tp: TopicPartition,
     /// The files to flush.
     pub work: FlushWork,
-    /// Called with the result.
-    pub done: JobCallback,
+    /// Gets the result.
+    pub done: FlushListener,
 }
 
 impl fmt::Debug for FlushJob {

@@ -26,7 +26,7 @@ mod waiting;
 mod wal;
 
 pub use handle::StorageHandle;
-pub use job::{FlushJob, JobCallback, QueueFull, StorageJob};
+pub use job::{FlushJob, FlushListener, FlushedLog, JobCallback, QueueFull, StorageJob};
 pub use stats::{StatsSnapshot, StorageStats};
 pub use threads::{StorageOptions, StorageThreads};
 pub use waiting::WaitingFlushes;

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 
-use super::job::{JobCallback, StorageJob};
+use super::job::{FlushListener, StorageJob};
 use super::stats::StorageStats;
 use super::waiting::WaitingFlushes;
 use super::wal::{SharedWal, WalMessage};
@@ -31,7 +31,7 @@ pub(super) struct Gate {
     pub(super) closed: bool,
     pub(super) tickets: u64,
     /// The flushes for the next group, each with its ticket.
-    pub(super) flushes: WaitingFlushes<(JobCallback, u64)>,
+    pub(super) flushes: WaitingFlushes<(FlushListener, u64)>,
 }
 
 /// The queues of the storage threads.

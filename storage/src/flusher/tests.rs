@@ -119,9 +119,14 @@ impl Stage {
         Box::new(move |result| report.send((number, result)).unwrap())
     }
 
+    fn listener(&self, number: i32) -> FlushListener {
+        let report = self.report.clone();
+        Arc::new(move |_, result| report.send((number, result)).unwrap())
+    }
+
     fn flush(&self, partition: i32, upto: Offset, file: FileRef) {
         let work = FlushWork::of_file(file, upto);
-        self.handle.flush(FlushJob { tp: tp(partition), work, done: self.done(partition) }).unwrap();
+        self.handle.flush(FlushJob { tp: tp(partition), work, done: self.listener(partition) }).unwrap();
     }
 
     fn outcome(&self) -> (i32, Result<(), DiskError>) {
@@ -142,7 +147,7 @@ fn the_waiting_flushes_of_a_log_become_one_even_in_a_full_queue() {
     let files = [stage.dirty_file("a"), stage.dirty_file("b")];
     for upto in 2..10 {
         let work = FlushWork { follows: true, ..FlushWork::of_file(files[usize::from(upto > 5)].clone(), upto.into()) };
-        stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(upto) }).unwrap();
+        stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.listener(upto) }).unwrap();
     }
     assert_eq!(stage.handle.stats().snapshot().flushes_waiting, 2);
     stage.go.send(()).unwrap();
@@ -150,6 +155,22 @@ fn the_waiting_flushes_of_a_log_become_one_even_in_a_full_queue() {
     stage.handle.clone().stop().unwrap();
     let stats = stage.handle.stats().snapshot();
     assert_eq!((stats.groups, stats.grouped_files, stage.flushed(0)), (2, 3, Some(9)));
+}
+
+#[test]
+fn flushes_that_are_offered_together_get_one_answer_and_a_full_queue_leaves_the_rest() {
+    let stage = Stage::new(StorageOptions { queue_capacity: 3, ..StorageOptions::default() });
+    let (report, answers) = bounded(5);
+    let done: FlushListener = Arc::new(move |logs, _| report.send(logs).unwrap());
+    let job = |number: i32| {
+        let work = FlushWork::of_file(stage.dirty_file(&number.to_string()), number.into());
+        FlushJob { tp: tp(number), work, done: Arc::clone(&done) }
+    };
+    let mut jobs = (0..5).map(job).collect();
+    for (offered, expected) in [(Err(QueueFull::Full { queue: "flush", capacity: 3 }), 0..3), (Ok(()), 3..5)] {
+        assert_eq!(stage.handle.offer_flushes(&mut jobs), offered);
+        assert!(answers.recv().unwrap().iter().map(|log| log.upto).eq(expected));
+    }
 }
 
 #[test]
@@ -305,7 +326,7 @@ fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
     let stage = Stage::new(StorageOptions::default());
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("found"));
     let work = FlushWork { rewritten: true, ..FlushWork::of_file(stage.dirty_file("found"), 1) };
-    stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) }).unwrap();
+    stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.listener(0) }).unwrap();
     assert!(stage.outcome().1.is_err());
     stage.handle.clone().stop().expect_err("such a stop is not clean");
     let wal = open(&stage.disk);
@@ -497,7 +518,7 @@ fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
     assert!(outcomes.iter().all(|(_, result)| result.is_ok()));
     let work =
         FlushWork { files: smallvec![], entry: None, bytes: 0, upto: 0, epoch: 0, rewritten: false, follows: false };
-    let late = stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) });
+    let late = stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.listener(0) });
     assert_eq!(late, Err(QueueFull::Stopped));
     assert_eq!(stage.handle.write_wal(Vec::new(), stage.done(0)), Err(QueueFull::Stopped));
     assert!(stage.handle.clone().stop().is_ok(), "a second stop does nothing");
@@ -520,7 +541,7 @@ fn the_threads_work_over_a_real_disk() {
         for (partition, file) in (0..).zip(&files) {
             file.write_at(upto as u64, &[b"x"]).unwrap();
             let report = report.clone();
-            let done: JobCallback = Box::new(move |result| report.send(result).unwrap());
+            let done: FlushListener = Arc::new(move |_, result| report.send(result).unwrap());
             let work = FlushWork::of_file(Arc::clone(file), upto);
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }

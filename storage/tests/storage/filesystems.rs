@@ -166,7 +166,7 @@ fn flush_together(files: &[FileRef]) -> Vec<Result<(), DiskError>> {
     for (partition, file) in (0..).zip(files) {
         let work = FlushWork::of_file(Arc::clone(file), 1);
         let report = report.clone();
-        let done = Box::new(move |result| report.send(result).unwrap());
+        let done = Arc::new(move |_, result| report.send(result).unwrap());
         threads
             .handle()
             .flush(FlushJob { tp: TopicPartition::new(TopicId(Uuid::nil()), partition), work, done })

@@ -41,7 +41,7 @@ impl Host for ArbiterHost<'_> {
 
 impl DiskIo for ArbiterHost<'_> {
     fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
-        self.0.storage.submit(Work::Flush(partition, work));
+        self.0.storage.flush(partition, work);
     }
 
     fn write_wal(&mut self, write: WalWrite) {

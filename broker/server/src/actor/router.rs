@@ -18,6 +18,7 @@ use crate::inbox::message::{ArbiterMessage, Completion, ForceRequest};
 use crate::watchdog::CHECK_INTERVAL;
 
 /// The maximum number of storage completions that the router handles before it turns to messages from other arbiters.
+/// The flushes of a group are one completion.
 const COMPLETIONS_PER_TURN: usize = 1_024;
 
 pub(super) struct Router {
@@ -42,6 +43,10 @@ impl Router {
         for _ in 0..COMPLETIONS_PER_TURN {
             match self.local.shared.arbiters.inbox(self.local.number).take_completion() {
                 Some(Completion::Message(message)) => self.local.send(*message),
+                Some(Completion::Flushed(group)) => {
+                    let (logs, result) = *group;
+                    logs.into_iter().for_each(|log| self.local.deliver(Message::flushed(log, result.clone())));
+                }
                 Some(Completion::WalWritten(written)) => {
                     let (write, result) = *written;
                     write.done(result, &mut ArbiterHost(&self.local));

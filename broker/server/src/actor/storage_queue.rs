@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::Gauge;
-use millrace_node::host::{Message, WalWrite};
+use millrace_node::host::WalWrite;
 use millrace_storage::wal::HardState;
-use millrace_storage::{DiskError, FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob};
+use millrace_storage::{DiskError, FlushJob, FlushListener, FlushWork, QueueFull, StorageHandle, StorageJob};
 use millrace_types::TopicPartition;
 
 use crate::inbox::Inbox;
@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_millis(1);
 
 /// Work for the storage threads, with one variant per queue.
 pub(super) enum Work {
-    Flush(TopicPartition, FlushWork),
+    Flush(FlushJob),
     Wal(WalWrite),
     Run(StorageJob),
 }
@@ -33,7 +33,9 @@ pub(super) struct StorageQueue {
     handle: StorageHandle,
     inbox: Arc<Inbox>,
     /// Flushes that the next [`StorageQueue::send`] submits, so that they get into one group.
-    flushes: RefCell<Vec<Work>>,
+    flushes: RefCell<VecDeque<FlushJob>>,
+    /// Puts the arbiter's flushes of each group into its inbox.
+    on_flushed: FlushListener,
     /// Work that waits for room in a storage queue. Invariant: [`StorageQueue::retry`] runs exactly while this is not
     /// empty.
     parked: RefCell<VecDeque<Work>>,
@@ -43,14 +45,18 @@ pub(super) struct StorageQueue {
 impl StorageQueue {
     /// Creates the queue. Completions go to `inbox`, and the gauge `depth` counts jobs that wait for a retry.
     pub(super) fn new(handle: StorageHandle, inbox: Arc<Inbox>, depth: Gauge) -> Rc<Self> {
-        Rc::new(Self { handle, inbox, flushes: RefCell::default(), parked: RefCell::default(), depth })
+        let own = Arc::clone(&inbox);
+        let on_flushed = Arc::new(move |logs, result| own.complete(Completion::Flushed(Box::new((logs, result)))));
+        Rc::new(Self { handle, inbox, flushes: RefCell::default(), on_flushed, parked: RefCell::default(), depth })
     }
 
-    /// Collects a flush. Other work is passed on at once, after the collected flushes.
+    /// Collects a flush for [`StorageQueue::send`].
+    pub(super) fn flush(&self, tp: TopicPartition, work: FlushWork) {
+        self.flushes.borrow_mut().push_back(FlushJob { tp, work, done: Arc::clone(&self.on_flushed) });
+    }
+
+    /// Passes work on at once, after the collected flushes.
     pub(super) fn submit(self: &Rc<Self>, work: Work) {
-        if matches!(work, Work::Flush(..)) {
-            return self.flushes.borrow_mut().push(work);
-        }
         self.send();
         self.pass_on(work);
     }
@@ -71,7 +77,11 @@ impl StorageQueue {
 
     /// Passes the collected flushes on.
     pub(super) fn send(self: &Rc<Self>) {
-        self.flushes.borrow_mut().drain(..).for_each(|flush| self.pass_on(flush));
+        let mut flushes = self.flushes.borrow_mut();
+        if !flushes.is_empty() && self.parked.borrow().is_empty() {
+            let _the_rest_is_parked = self.handle.offer_flushes(&mut flushes);
+        }
+        flushes.drain(..).for_each(|flush| self.pass_on(Work::Flush(flush)));
     }
 
     /// Passes work to the storage threads, or parks it for a retry if their queue is full.
@@ -103,15 +113,13 @@ impl StorageQueue {
 
     /// Passes `work` to the storage threads. Gives `work` back if their queue is full.
     fn offer(&self, work: Work) -> Option<Work> {
-        let inbox = Arc::clone(&self.inbox);
         let (error, work) = match work {
-            Work::Flush(tp, work) => {
-                let flushed = Message::flushed(tp, &work);
-                let done = Box::new(move |result| inbox.complete(flushed(result).into()));
-                let (error, work) = self.handle.offer_flush(FlushJob { tp, work, done }).err()?;
-                (error, Work::Flush(tp, *work))
+            Work::Flush(job) => {
+                let mut jobs = VecDeque::from([job]);
+                (self.handle.offer_flushes(&mut jobs).err()?, Work::Flush(jobs.pop_front()?))
             }
             Work::Wal(write) => {
+                let inbox = Arc::clone(&self.inbox);
                 let written = write.clone();
                 let done = Box::new(move |result| inbox.complete(Completion::WalWritten(Box::new((written, result)))));
                 (self.handle.write_wal(write.records().to_vec(), done).err()?, Work::Wal(write))

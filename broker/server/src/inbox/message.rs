@@ -9,7 +9,7 @@ use millrace_node::host::{Message, Stage, WalWrite};
 use millrace_node::wire::Frame;
 use millrace_node::{Answer, Call};
 use millrace_replica::{ForceRefusal, ForceResult};
-use millrace_storage::DiskError;
+use millrace_storage::{DiskError, FlushedLog};
 use millrace_types::{BrokerId, TopicPartition};
 use tokio::sync::oneshot;
 
@@ -114,6 +114,8 @@ pub struct ForceRequest {
 pub(crate) enum Completion {
     /// A storage job has finished, and its result is a message for a core.
     Message(Box<Message>),
+    /// The flushes of one group have ended.
+    Flushed(Box<(Vec<FlushedLog>, Result<(), DiskError>)>),
     /// A write to the write-ahead log is durable, or has failed.
     WalWritten(Box<(WalWrite, Result<(), DiskError>)>),
 }

@@ -4,7 +4,7 @@ use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo};
-use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob, wal};
+use millrace_storage::{DiskError, FlushedLog, StorageJob, WarmJob, wal};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::apps::AppInput;
@@ -98,11 +98,10 @@ impl Message {
         }
     }
 
-    /// Returns a function that turns the result of the flush `work` into the message for its replica.
-    pub fn flushed(partition: TopicPartition, work: &FlushWork) -> impl FnOnce(Result<(), DiskError>) -> Self + use<> {
-        let upto = work.upto;
-        let epoch = work.epoch;
-        move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
+    /// The message that carries the result of a flush to its replica.
+    #[must_use]
+    pub const fn flushed(FlushedLog { tp, upto, epoch }: FlushedLog, result: Result<(), DiskError>) -> Self {
+        Self::Replica(tp, ReplicaEvent::Flushed { upto, epoch, result })
     }
 
     /// The message that carries the result of [`super::DiskIo::read_wal`].

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_node::host::{Completer, JournalWrite, LogToOpen, Message, MetadataInput, WalWrite, write_journal};
 use millrace_storage::wal::{self, Wal};
-use millrace_storage::{Disk, DiskError, FlushWork, Journal, SharedJournal, StorageJob, WaitingFlushes};
+use millrace_storage::{Disk, DiskError, FlushWork, FlushedLog, Journal, SharedJournal, StorageJob, WaitingFlushes};
 use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Notice;
@@ -206,7 +206,7 @@ impl StorageThreads {
                 Err(_) if work.rewritten || is_removed => {}
                 Err(_) => suspects.push(partition),
             }
-            messages.push(Message::flushed(partition, &work)(outcome.clone()));
+            messages.push(Message::flushed(FlushedLog::of(partition, &work), outcome.clone()));
         }
         if self.shared.is_checkpoint_due() && !self.jobs.iter().any(|job| matches!(job, Job::Checkpoint)) {
             self.run(Job::Checkpoint);
