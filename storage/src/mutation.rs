@@ -25,6 +25,10 @@ pub enum Mutation {
     CorruptRangeNotFlushed,
     /// Readers get bytes that may come from the disk, without a check (rule W8).
     TrustReadBytes,
+    /// Verified batches stay trusted although their pages may have come back from the disk (rule W8).
+    TrustReloadedPages,
+    /// Verified batches stay trusted although their file has changed, or has been idle (rule W8).
+    TrustChangedFile,
     /// A recovery takes the producer of a flushed batch from its header, without a check (rule W8).
     TrustFlushedProducer,
     /// A recovery takes the length of a segment's last flushed batch from its header, without a check (rule W8).

@@ -212,4 +212,23 @@ pub trait File: Send + Sync + std::fmt::Debug {
 
     /// Whether `range` is in memory. On the simulated disk it always is.
     fn is_resident(&self, range: Range<u64>) -> bool;
+
+    /// Asks the kernel to begin reading `range` into memory. It may block on a busy device, so call it on a storage
+    /// thread only.
+    fn read_ahead(&self, _range: Range<u64>) {}
+
+    /// Returns a value that changes whenever pages in memory may have changed unseen. Without one, a reader cannot rely
+    /// on what it has seen of them before.
+    fn cache_stamp(&self) -> Option<CacheStamp> {
+        None
+    }
+}
+
+/// See [`File::cache_stamp`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CacheStamp {
+    /// The file's inode, and the seconds and nanoseconds of its last change, by whichever program.
+    pub(super) change: (u64, i64, i64),
+    /// How often the file has been idle. Another program may have loaded its pages again meanwhile.
+    pub(super) idle_times: u64,
 }

@@ -39,6 +39,8 @@ struct Held {
     /// The highest position at which a read has begun, and whether one has gone back, since the file was last idle.
     furthest: usize,
     is_reread: bool,
+    /// How often the mapping was released because the file was idle.
+    idle_times: u64,
 }
 
 impl Held {
@@ -79,6 +81,11 @@ impl MappingSlot {
         Ok(mapping)
     }
 
+    /// How often the file has been idle.
+    pub(super) fn idle_times(&self) -> u64 {
+        self.held.lock().idle_times
+    }
+
     fn list(self: &Arc<Self>) {
         let mut holders = HOLDERS.lock();
         // A program that never releases idle mappings must not collect the entries of closed files.
@@ -98,6 +105,7 @@ impl MappingSlot {
             held.release();
             held.furthest = 0;
             held.is_reread = false;
+            held.idle_times += 1;
         }
         held.is_listed
     }

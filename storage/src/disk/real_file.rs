@@ -6,8 +6,8 @@ use std::io::IoSlice;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use super::descriptors::Descriptor;
 use super::mapping_slot::MappingSlot;
 use super::mmap::{self, Mapping};
-use super::{DiskError, File, WriteGuarantee};
+use super::{CacheStamp, DiskError, File, WriteGuarantee};
 
 /// Maximum number of slices in one `pwritev` (`UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
@@ -41,7 +41,14 @@ pub(super) struct RealFile {
 impl RealFile {
     pub(super) fn new(path: &Path, descriptor: Arc<Descriptor>, len: u64, map_len: u64) -> Self {
         let path = path.to_owned();
-        Self { path, descriptor, len: AtomicU64::new(len), map_len, map: Arc::default(), resize: Mutex::default() }
+        Self {
+            path,
+            descriptor,
+            len: AtomicU64::new(len),
+            map_len,
+            map: Arc::default(),
+            resize: Mutex::default(),
+        }
     }
 
     fn failed(&self, operation: &'static str) -> impl Fn(io::Error) -> DiskError + '_ {
@@ -249,6 +256,19 @@ impl File for RealFile {
         }
         let found = self.mapped_range(&range, usize::MAX);
         found.is_ok_and(|(mapping, mapped)| mapping.is_resident(mapped).unwrap_or(false))
+    }
+
+    fn read_ahead(&self, range: Range<u64>) {
+        // The read that follows reports any failure.
+        if let Ok((mapping, mapped)) = self.mapped_range(&range, 0) {
+            mapping.read_ahead(mapped);
+        }
+    }
+
+    fn cache_stamp(&self) -> Option<CacheStamp> {
+        let metadata = self.descriptor.file().and_then(|file| file.metadata()).ok()?;
+        let change = (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
+        Some(CacheStamp { change, idle_times: self.map.idle_times() })
     }
 }
 

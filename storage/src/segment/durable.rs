@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::disk::{Disk, DiskError, File, FileRef};
+use crate::disk::{CacheStamp, Disk, DiskError, File, FileRef};
 
 /// A wrapper for a new file. Its `flush` also syncs the file's directory and all ancestors; other calls are just
 /// forwarded.
@@ -76,5 +76,13 @@ impl File for DurableName {
 
     fn is_resident(&self, range: Range<u64>) -> bool {
         self.file.is_resident(range)
+    }
+
+    fn read_ahead(&self, range: Range<u64>) {
+        self.file.read_ahead(range);
+    }
+
+    fn cache_stamp(&self) -> Option<CacheStamp> {
+        self.file.cache_stamp()
     }
 }

@@ -13,6 +13,7 @@ mod retire;
 mod seal;
 mod search;
 mod swap;
+mod verified_ranges;
 mod verify;
 mod walk;
 mod whole_file;
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use millrace_types::{Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
+use self::verified_ranges::VerifiedRanges;
 use crate::disk::{Disk, DiskError};
 use crate::poison::Poison;
 use crate::write_behind::BufferedFile;
@@ -68,6 +70,8 @@ pub(crate) struct Segment {
     warm_failure: Mutex<Option<DiskError>>,
     /// The bytes below this position may come from the disk: they are older than this process, or have been evicted.
     reread_below: AtomicU64,
+    /// The offsets below `reread_below` that a reader has verified.
+    verified: Mutex<VerifiedRanges>,
     /// Whether the last read was long or old.
     is_replayed: AtomicBool,
     /// Locked while the index is read from a file or written to one.
@@ -102,6 +106,7 @@ impl Segment {
             base,
             limit: AtomicU64::new(limit),
             is_replayed: AtomicBool::new(false),
+            verified: Mutex::default(),
             reread_below: AtomicU64::new(if created { u64::MAX } else { 0 }),
             content: RwLock::new(content),
             sealed: AtomicBool::new(false),

@@ -15,6 +15,9 @@ const WARM_TAIL: u64 = 16 << 20;
 /// A longer read asks the kernel whether even those bytes are in memory. For a shorter one, checksums are cheaper.
 const SHORT_READ: u64 = 64 << 10;
 
+/// After a long read from the disk, the kernel reads as much again in the background, up to this many bytes.
+const READ_AHEAD: u64 = 1 << 20;
+
 /// The range of a segment to read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Range {
@@ -32,8 +35,9 @@ pub(crate) struct Range {
 #[derive(Debug)]
 pub(crate) enum ReadResult {
     /// Complete batches, with the base offset of the first one and the offset after the last one. They are as they
-    /// were appended if `is_cached`, since their pages have been in memory ever since.
-    Batches { bytes: Bytes, first: Offset, next: Offset, is_cached: bool },
+    /// were appended if `is_cached`, since their pages have been in memory ever since that or their verification.
+    /// Otherwise a reader that verifies them may pass `generation` to [`Segment::note_verified`].
+    Batches { bytes: Bytes, first: Offset, next: Offset, is_cached: bool, generation: Option<u64> },
     /// The batch with the first offset cannot be found.
     Corrupt,
     /// The range is not in memory.
@@ -55,6 +59,9 @@ impl Segment {
         let is_replay = self.may_be_cold(start) || touched - start > SHORT_READ;
         // The short end of one replay must not make all later ones verify the whole segment.
         let asks_kernel = self.is_replayed.swap(is_replay, Ordering::Relaxed) || is_replay;
+        let is_appended = start >= self.reread_below.load(Ordering::Relaxed);
+        let stamp = if !is_appended && touched - start > SHORT_READ { file.cache_stamp() } else { None };
+        let generation = stamp.map(|stamp| self.verified.lock().begin_read(stamp));
         if asks_kernel && !file.is_resident(start..touched) {
             self.distrust_pages();
             return self.warm_failed().map(|()| ReadResult::Cold);
@@ -64,7 +71,13 @@ impl Segment {
         }
         let is_cached = is_replay && start >= self.reread_below.load(Ordering::Relaxed);
         let bytes = file.read(start, usize::try_from(end - start).unwrap_or(usize::MAX))?;
-        let empty = ReadResult::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
+        let empty = ReadResult::Batches {
+            bytes: Bytes::new(),
+            first: range.from,
+            next: range.from,
+            is_cached,
+            generation: None,
+        };
         // No checksum covers a base offset. A batch with a corrupt one could take the place of another, so the batches
         // from the index entry on must have consecutive offsets.
         let mut consecutive = Walk::new(&bytes).take_while(|walked| {
@@ -80,17 +93,28 @@ impl Segment {
                 && !first.header.is_checksum_valid(&bytes[first.position..first.end()]);
             return Ok(if is_corrupt { ReadResult::Corrupt } else { empty });
         }
+        // A first batch above the size limit reaches beyond the pages that the kernel was asked about.
+        let generation = generation.filter(|_| start + end as u64 <= touched);
+        let offsets = first.header.base_offset..next;
+        let is_cached = is_cached || generation.is_some_and(|now| self.verified.lock().covers(now, &offsets));
         Ok(ReadResult::Batches {
             bytes: bytes.slice(first.position..end),
-            first: first.header.base_offset,
+            first: offsets.start,
             next,
             is_cached,
+            generation,
         })
+    }
+
+    /// Notes that the batches at `offsets`, from a read of `generation`, are intact.
+    pub(crate) fn note_verified(&self, generation: u64, offsets: std::ops::Range<Offset>) {
+        self.verified.lock().add(generation, offsets);
     }
 
     /// Notes that pages may come back from the disk, also those that the kernel reads ahead.
     pub(crate) fn distrust_pages(&self) {
         self.reread_below.fetch_max(self.used(), Ordering::Relaxed);
+        self.verified.lock().forget();
     }
 
     /// Whether the page at `position` may have left the page cache. If so, a read must first check that it is in
@@ -126,6 +150,10 @@ impl Segment {
         let Some(([start, reach, end], _)) = self.window(range) else { return Ok(()) };
         let file = self.file()?;
         let touched = reach.min(within(start, end, file.len()));
+        // Other readers can meet the first pages long before the last have arrived.
+        self.distrust_pages();
+        let ahead = if touched - start > SHORT_READ { (touched - start).min(READ_AHEAD) } else { 0 };
+        file.read_ahead(start..(touched + ahead).min(within(start, end, file.len())));
         file.warm(start..touched)
     }
 

@@ -109,8 +109,11 @@ impl LogView {
             return Err(if is_remote { ReadError::Remote } else { ReadError::OutOfRange { start, end } });
         }
         let upto = range.upto.min(end);
-        let empty =
-            |cold| Unverified { slice: Slice { first: from, next: from, cold, ..Slice::default() }, is_cached: true };
+        let empty = |cold| Unverified {
+            slice: Slice { first: from, next: from, cold, ..Slice::default() },
+            is_cached: true,
+            source: None,
+        };
         if from >= upto {
             return Ok(empty(None));
         }
@@ -123,9 +126,10 @@ impl LogView {
         let range = ReadRange { upto, ..range };
         match segment.read(range)? {
             ReadResult::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
-            ReadResult::Batches { bytes, first, next, is_cached } => {
+            ReadResult::Batches { bytes, first, next, is_cached, generation } => {
                 let is_older = segments.last().is_some_and(|last| last.base() > segment.base());
-                Ok(Unverified { slice: Slice { bytes, first, next, is_older, cold: None }, is_cached })
+                let source = generation.filter(|_| !is_cached).map(|generation| (Arc::clone(segment), generation));
+                Ok(Unverified { slice: Slice { bytes, first, next, is_older, cold: None }, is_cached, source })
             }
             ReadResult::Cold => Ok(empty(Some(WarmJob::new(segment.clone(), range)))),
         }

@@ -8,6 +8,7 @@ use millrace_types::{Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
 mod readers;
+mod replay;
 
 use super::*;
 use crate::config::LogConfig;

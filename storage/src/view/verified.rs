@@ -17,22 +17,24 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use super::{LogView, ReadError, Slice};
 use crate::disk::DiskError;
-use crate::segment::verified_prefix;
+use crate::segment::{Segment, verified_prefix};
 
 /// Batches that may be corrupt.
 #[derive(Debug)]
 pub struct Unverified {
     pub(super) slice: Slice,
-    /// Whether the bytes are known to have stayed in memory since their append.
+    /// Whether the bytes are known to have stayed in memory since their append or their last verification.
     pub(super) is_cached: bool,
+    /// The segment that wants to know if the bytes are intact, and the generation of their read.
+    pub(super) source: Option<(Arc<Segment>, u64)>,
 }
 
 impl Unverified {
@@ -43,7 +45,7 @@ impl Unverified {
     }
 }
 
-/// The bytes that a read does not verify again, since their append has.
+/// The bytes that a read does not verify again, since their append or an earlier read has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trust {
     /// For the broker's own readers, which turn the bytes into state or into new batches.
@@ -115,12 +117,13 @@ impl LogView {
         read: Result<Unverified, ReadError>,
         trust: Trust,
     ) -> Result<Slice, ReadError> {
-        let Unverified { slice, is_cached } = read.map_err(|error| self.reported(from, error))?;
+        let Unverified { slice, is_cached, source } = read.map_err(|error| self.reported(from, error))?;
         if is_cached && trust == Trust::CachedPages {
             return Ok(slice);
         }
         let (len, next) = verified_prefix(&slice.bytes, slice.first, &self.published.epochs);
         if len == slice.bytes.len() {
+            source.inspect(|(segment, generation)| segment.note_verified(*generation, slice.first..next));
             return Ok(slice);
         }
         let error = self.corrupt_at(next.max(from));

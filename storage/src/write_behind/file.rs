@@ -12,7 +12,7 @@ use parking_lot::{RwLock, RwLockUpgradableReadGuard as Writing};
 use smallvec::SmallVec;
 
 use super::buffers::{Memory, WriteBuffers};
-use crate::disk::{DiskError, File, FileRef, WriteGuarantee};
+use crate::disk::{CacheStamp, DiskError, File, FileRef, WriteGuarantee};
 
 type Parts<'a> = SmallVec<[&'a [u8]; 3]>;
 
@@ -266,5 +266,13 @@ impl File for BufferedFile {
 
     fn is_resident(&self, range: Range<u64>) -> bool {
         self.file.is_resident(self.written(range))
+    }
+
+    fn read_ahead(&self, range: Range<u64>) {
+        self.file.read_ahead(self.written(range));
+    }
+
+    fn cache_stamp(&self) -> Option<CacheStamp> {
+        self.file.cache_stamp()
     }
 }

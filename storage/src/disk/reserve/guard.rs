@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Reserve;
-use crate::disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
+use crate::disk::{CacheStamp, DirEntry, Disk, DiskError, File, FileRef, Space};
 
 /// The space that a new directory counts for.
 const DIRECTORY_BYTES: u64 = 4 << 10;
@@ -152,5 +152,13 @@ impl File for GuardedFile {
 
     fn is_resident(&self, range: Range<u64>) -> bool {
         self.file.is_resident(range)
+    }
+
+    fn read_ahead(&self, range: Range<u64>) {
+        self.file.read_ahead(range);
+    }
+
+    fn cache_stamp(&self) -> Option<CacheStamp> {
+        self.file.cache_stamp()
     }
 }
