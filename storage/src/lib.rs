@@ -46,7 +46,7 @@ pub use cleaner::{Cleaner, CleanerStats, Ticket};
 pub use compaction::{Pass, PassEnd, PassResult};
 pub use config::{CompactionConfig, ConditionalConfig, LogConfig, QueueConfig, TierSizes};
 pub use corruption::{CORRUPTION_ADVICE, Corruption, name_corruption};
-pub use disk::{CacheStamp, mapped_bytes, release_idle_mappings};
+pub use disk::{BLOCK, CacheStamp, mapped_bytes, release_idle_mappings};
 pub use disk::{
     CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, WriteGuarantee, mapped_count, send_mapped,
 };

@@ -213,6 +213,15 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// Whether `range` is in memory. On the simulated disk it always is.
     fn is_resident(&self, range: Range<u64>) -> bool;
 
+    /// As [`File::write_at`], for bytes that nobody will read soon. They may bypass the page cache if `pos` and their
+    /// address and length are multiples of [`BLOCK`]. The call then waits for the device, and still needs a flush.
+    ///
+    /// # Errors
+    /// As [`File::write_at`].
+    fn write_blocks(&self, pos: u64, blocks: &[u8]) -> Result<(), DiskError> {
+        self.write_at(pos, &[blocks])
+    }
+
     /// Asks the kernel to begin reading `range` into memory. It may block on a busy device, so call it on a storage
     /// thread only.
     fn read_ahead(&self, _range: Range<u64>) {}
@@ -223,6 +232,9 @@ pub trait File: Send + Sync + std::fmt::Debug {
         None
     }
 }
+
+/// The unit of [`File::write_blocks`].
+pub const BLOCK: usize = 4096;
 
 /// See [`File::cache_stamp`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -34,7 +34,7 @@ mod touched;
 mod usage;
 mod whole;
 
-pub use contract::{CacheStamp, DirEntry, Disk, File, FileRef, Space, WriteGuarantee};
+pub use contract::{BLOCK, CacheStamp, DirEntry, Disk, File, FileRef, Space, WriteGuarantee};
 pub use error::DiskError;
 pub use mapping_slot::release_idle_mappings;
 pub use mmap::mapped_count;

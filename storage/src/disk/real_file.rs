@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -36,6 +36,8 @@ pub(super) struct RealFile {
     map: Arc<MappingSlot>,
     /// Serialises changes of the length. Reads and writes do not lock it.
     resize: Mutex<()>,
+    /// A second descriptor for [`File::write_blocks`], from its first call on.
+    direct: OnceLock<Option<fs::File>>,
 }
 
 impl RealFile {
@@ -48,6 +50,7 @@ impl RealFile {
             map_len,
             map: Arc::default(),
             resize: Mutex::default(),
+            direct: OnceLock::new(),
         }
     }
 
@@ -163,6 +166,19 @@ impl File for RealFile {
         // A file that cannot be opened again is unchanged, so that must not look like a failed write.
         let _open = self.descriptor.file().map_err(self.failed("open"))?;
         self.descriptor.change(|file| write_all(file, pos, parts)).map_err(self.failed("pwritev"))
+    }
+
+    fn write_blocks(&self, pos: u64, blocks: &[u8]) -> Result<(), DiskError> {
+        self.check_range(pos, blocks.len() as u64)?;
+        let file = self.descriptor.file().map_err(self.failed("open"))?;
+        let Some(direct) = self.direct.get_or_init(|| crate::platform::open_direct(&file)) else {
+            return self.write_at(pos, &[blocks]);
+        };
+        match self.descriptor.change(|_| direct.write_all_at(blocks, pos)) {
+            // The bytes are not aligned, or the device has blocks above `BLOCK`.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => self.write_at(pos, &[blocks]),
+            written => written.map_err(self.failed("pwrite")),
+        }
     }
 
     fn read(&self, pos: u64, len: usize) -> Result<Bytes, DiskError> {

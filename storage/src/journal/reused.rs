@@ -2,20 +2,21 @@
 //!
 //! All its blocks are written when it is created. So a later flush changes no metadata of the filesystem, and costs one
 //! write of the device. It has no snapshot, and each record is flushed before the next is appended.
+//!
+//! Only a start reads the records, so they bypass the page cache. That halves the processor time of a long one. Such a
+//! write has whole blocks: it repeats the end of the record before, and ends with zeros.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use millrace_mutation::mutation;
 
 use super::error::JournalError;
-use super::file::Writer;
 use super::frame::{BadHeader, FRAME_LEN, Frame, HEADER_LEN, Header, Kind, VERSION, corrected, padded_len, tag};
-use crate::disk::{Disk, DiskError, FileRef, read_around_errors};
+use crate::disk::{BLOCK, Disk, DiskError, FileRef, read_around_errors};
 
-/// The bytes of one write while a new file is filled. The page cache takes its unit from the first write of a range,
-/// and a flush has to look at each block of that unit.
+/// The bytes of one write while a new file is filled. Where records go through the page cache, that takes its unit from
+/// the first write of a range, and a flush has to look at each block of that unit.
 const FILL: usize = 32 << 10;
 /// A new file is flushed in steps of this size, so that other flushes never wait behind all of it.
 const FILL_STEP: u64 = 4 << 20;
@@ -23,8 +24,13 @@ const FILL_STEP: u64 = 4 << 20;
 /// An open file. After an error it must not be used again.
 #[derive(Debug)]
 pub(crate) struct ReusedFile {
-    writer: Writer,
+    file: FileRef,
+    generation: u64,
     sequence: u64,
+    /// The position of the next frame.
+    end: u64,
+    /// The bytes of the block with `end`, up to there.
+    tail: Vec<u8>,
 }
 
 impl ReusedFile {
@@ -47,7 +53,7 @@ impl ReusedFile {
     }
 
     fn new(file: FileRef, generation: u64) -> Self {
-        Self { writer: Writer::new(file, generation, HEADER_LEN, HEADER_LEN), sequence: 0 }
+        Self { file, generation, sequence: 0, end: HEADER_LEN, tail: Vec::new() }
     }
 
     fn empty(file: FileRef, generation: u64) -> Result<Self, DiskError> {
@@ -58,14 +64,40 @@ impl ReusedFile {
 
     /// Drops all records at once, durably: their checksums do not match the new `generation`.
     pub(crate) fn clear(&mut self, generation: u64) -> Result<(), DiskError> {
-        Self::empty(Arc::clone(&self.writer.file), generation).map(|empty| *self = empty)
+        Self::empty(Arc::clone(&self.file), generation).map(|empty| *self = empty)
     }
 
-    /// Appends `record`, which must fit into [`ReusedFile::room`], and makes it durable.
-    pub(crate) fn commit(&mut self, record: &[u8]) -> Result<(), DiskError> {
-        self.writer.write(Kind::Record, self.sequence, &[record])?;
-        flush_record(&self.writer.file)?;
-        self.writer.durable.store(self.writer.end, Ordering::Release);
+    /// Appends a record of `len` bytes, which must fit into [`ReusedFile::room`], and makes it durable. `encode` adds
+    /// the record to `buffer`, whose content does not matter before or afterwards.
+    pub(crate) fn commit(
+        &mut self,
+        len: usize,
+        buffer: &mut Vec<u8>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), DiskError> {
+        let position = self.end - self.tail.len() as u64;
+        let used = self.tail.len() + padded_len(len) as usize;
+        let blocks = used.next_multiple_of(BLOCK).min((self.len() - position) as usize).max(used);
+        buffer.clear();
+        buffer.reserve(BLOCK + blocks);
+        let start = buffer.as_ptr().addr().wrapping_neg() % BLOCK;
+        buffer.resize(start, 0);
+        buffer.extend_from_slice(&self.tail);
+        let head = buffer.len()..buffer.len() + FRAME_LEN;
+        buffer.resize(head.end, 0);
+        encode(buffer);
+        assert_eq!(buffer.len() - head.end, len, "the record has its announced length");
+        let frame =
+            Frame { kind: Kind::Record, sequence: self.sequence, durable: self.end, payload: &buffer[head.end..] };
+        let encoded = frame.encode(self.generation, self.end);
+        buffer[head].copy_from_slice(&encoded);
+        buffer.resize(start + blocks, 0);
+
+        self.file.write_blocks(position, &buffer[start..])?;
+        flush_record(&self.file)?;
+        self.tail.clear();
+        self.tail.extend_from_slice(&buffer[start..][used - used % BLOCK..used]);
+        self.end = position + used as u64;
         self.sequence += 1;
         Ok(())
     }
@@ -73,15 +105,15 @@ impl ReusedFile {
     /// The size of the largest record that still fits.
     pub(crate) fn room(&self) -> u64 {
         // Padding adds up to 7 bytes.
-        self.len().saturating_sub(self.writer.end + padded_len(1))
+        self.len().saturating_sub(self.end + padded_len(1))
     }
 
     pub(crate) fn len(&self) -> u64 {
-        self.writer.file.len()
+        self.file.len()
     }
 
     pub(crate) const fn file(&self) -> &FileRef {
-        &self.writer.file
+        &self.file
     }
 }
 

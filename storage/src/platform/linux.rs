@@ -4,9 +4,9 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -42,6 +42,11 @@ pub(super) fn boot() -> io::Result<String> {
 
 pub(super) fn open_proc(path: &str) -> io::Result<File> {
     File::open(Path::new("/proc").join(path))
+}
+
+pub(super) fn open_direct(file: &File) -> Option<File> {
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    writes_in_place(file).then(|| File::options().write(true).custom_flags(libc::O_DIRECT).open(path).ok())?
 }
 
 pub(super) fn closed(sockets: &[BorrowedFd<'_>]) -> Vec<bool> {

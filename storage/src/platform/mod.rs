@@ -65,6 +65,8 @@ calls! {
     pub(crate) fn is_in_memory(root: &Path) -> bool;
     /// Returns whether the filesystem of `file` is known to need no space for a write into an allocated range.
     pub(crate) fn writes_in_place(file: &File) -> bool;
+    /// Opens `file` again, for writes that bypass the page cache, if its filesystem is known to suit them.
+    pub(crate) fn open_direct(file: &File) -> Option<File>;
     /// Opens a file below `/proc`.
     pub fn open_proc(path: &str) -> io::Result<File>;
     /// Returns for each socket whether the other end has closed it. The portable form may miss a close behind unread bytes.

@@ -57,6 +57,10 @@ pub(super) fn is_in_memory(_: &Path) -> bool {
     false
 }
 
+pub(super) fn open_direct(_: &File) -> Option<File> {
+    None
+}
+
 pub(super) fn open_proc(_: &str) -> io::Result<File> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has /proc"))
 }

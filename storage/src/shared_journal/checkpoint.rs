@@ -203,7 +203,7 @@ impl Inner {
     /// Durably writes encoded `entries` to a file of their own.
     pub(super) fn keep(&self, entries: &[u8], spare: &mut SpareFile) -> Result<FileRef, DiskError> {
         let mut own = self.create(ReusedFile::len_for(entries.len()), spare)?;
-        own.commit(entries)?;
+        own.commit(entries.len(), &mut Vec::new(), |out| out.extend_from_slice(entries))?;
         Ok(own.file().clone())
     }
 

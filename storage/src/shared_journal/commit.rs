@@ -97,19 +97,23 @@ impl Inner {
         let ActiveFile { file, is_broken, refused, pause, buffer } = &mut *current;
         *pause = pause.saturating_sub(1);
         let mut file = if *is_broken { None } else { file.as_mut() };
-        let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);
+        let (journaled, own) = self.admit(group, file.as_mut().map_or(0, |file| file.room()));
+        let entries = || journaled.iter().filter_map(|(partition, work)| Some((*partition, work.entry.as_ref()?)));
+        let len = entries().map(|(_, entry)| HEAD + entry.bytes.len).sum();
         *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
         // A file gains from an early write-back only if that overlaps with other writes.
-        let overlaps = own.len() > usize::from(buffer.is_empty());
+        let overlaps = own.len() > usize::from(len == 0);
         let write_backs = overlaps.then(|| helpers.write_back(own.iter().flat_map(|(_, work)| &work.files)));
         let committed = match file {
-            Some(file) if !buffer.is_empty() => file.commit(buffer),
+            Some(file) if len > 0 => {
+                file.commit(len, buffer, |out| entries().for_each(|(partition, entry)| entry.encode(partition, out)))
+            }
             _ => Ok(()),
         };
         if let Some(write_backs) = write_backs {
             write_backs.wait();
         }
-        self.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
+        self.bytes.fetch_add(len as u64, Ordering::Relaxed);
         buffer.clear();
         buffer.shrink_to(KEPT_BUFFER);
         let Err(error) = committed else { return own };
@@ -119,21 +123,22 @@ impl Inner {
         group.to_vec()
     }
 
-    /// Encodes the entries that fit into `room`, and returns the other jobs.
-    fn admit<'a>(&self, group: &[Job<'a>], room: u64, buffer: &mut Vec<u8>) -> Vec<Job<'a>> {
+    /// Returns the jobs whose entries fit into `room`, and the others.
+    fn admit<'a>(&self, group: &[Job<'a>], room: u64) -> (Vec<Job<'a>>, Vec<Job<'a>>) {
         let mut held = self.held.lock();
-        let mut admits = |(partition, work): &Job<'_>| {
+        let mut len = 0;
+        let admits = |(partition, work): &Job<'_>| {
             let (Some(entry), [file]) = (&work.entry, &work.files[..]) else { return false };
-            let fits = (buffer.len() + HEAD + entry.bytes.len) as u64 <= room.min(u32::MAX.into());
+            let fits = (len + HEAD + entry.bytes.len) as u64 <= room.min(u32::MAX.into());
             let has_failed = held.failed.contains_key(partition) || held.unflushed.contains(partition);
             if !fits || held.current.len() >= 2 * MANY_SEGMENTS || has_failed {
                 return false;
             }
             held.current.entry((*partition, entry.base)).or_insert_with(|| (Arc::clone(file), entry.poison.clone()));
-            entry.encode(*partition, buffer);
+            len += HEAD + entry.bytes.len;
             true
         };
-        group.iter().filter(|job| !admits(job)).copied().collect()
+        group.iter().copied().partition(admits)
     }
 
     /// The kernel reports a failed write-back once, so a log's own flush and a checkpoint must tell each other.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_storage::{Disk, DiskError, FaultPlan, FileRef, OverlayDisk, RealDisk, SimDisk};
+use millrace_storage::{BLOCK, Disk, DiskError, FaultPlan, FileRef, OverlayDisk, RealDisk, SimDisk};
 use proptest::prelude::*;
 
 /// Runs each named check on every disk.
@@ -34,6 +34,7 @@ contract!(
     a_missing_parent_or_file_is_not_found,
     writes_are_gathered_and_read_back,
     more_parts_than_one_call_takes_are_written,
+    blocks_replace_cached_bytes_whatever_their_alignment,
     nothing_reaches_beyond_the_allocated_length,
     growing_keeps_contents_and_adds_zeros,
     a_grown_file_is_read_beyond_its_first_mapping,
@@ -86,6 +87,23 @@ fn writes_are_gathered_and_read_back(disk: &dyn Disk) {
     file.write_at(0, &[]).unwrap();
     file.write_at(16, &[b""]).unwrap();
     assert_eq!(&file.read(2, 7).unwrap()[..], b"\0abcde\0");
+}
+
+fn blocks_replace_cached_bytes_whatever_their_alignment(disk: &dyn Disk) {
+    let file = disk.create(Path::new("blocks"), 4 * BLOCK as u64, 0).unwrap();
+    let memory: Vec<u8> = (0..4 * BLOCK).map(|at| (at % 251) as u8).collect();
+    let aligned = memory.as_ptr().addr().wrapping_neg() % BLOCK;
+    for (position, start, len) in [(BLOCK, aligned, 2 * BLOCK), (BLOCK, aligned + 1, BLOCK), (7, aligned, 100)] {
+        let mut expected = vec![255; 4 * BLOCK];
+        file.write_at(0, &[&expected]).unwrap();
+        assert_eq!(file.read(0, 4 * BLOCK).unwrap(), expected);
+        let blocks = &memory[start..][..len];
+        file.write_blocks(position as u64, blocks).unwrap();
+        file.flush().unwrap();
+        expected[position..][..len].copy_from_slice(blocks);
+        assert!(file.read(0, 4 * BLOCK).unwrap() == expected, "{len} bytes at {position}");
+    }
+    assert!(file.write_blocks(4 * BLOCK as u64, &memory[aligned..][..BLOCK]).is_err());
 }
 
 fn more_parts_than_one_call_takes_are_written(disk: &dyn Disk) {

@@ -113,6 +113,11 @@ impl File for GuardedFile {
         write().or_else(|error| self.reserve.write_again(self.path(), error, write))
     }
 
+    fn write_blocks(&self, pos: u64, blocks: &[u8]) -> Result<(), DiskError> {
+        let write = || self.file.write_blocks(pos, blocks);
+        write().or_else(|error| self.reserve.write_again(self.path(), error, write))
+    }
+
     fn read(&self, pos: u64, len: usize) -> Result<Bytes, DiskError> {
         self.file.read(pos, len)
     }
