@@ -11,8 +11,12 @@ use millrace_raft::ReplicaInstance;
 use millrace_types::BrokerId;
 
 use super::common::PeerContext;
-use super::handoff::{Budget, Charge, SocketEvent};
+use super::handoff::{Budget, Charge, READ_BOUND, SocketEvent};
 use crate::inbox::message::ArbiterMessage;
+
+/// Reading from a connection pauses while this many of its bytes wait for arbiters. With a low bound, a short stall of
+/// one arbiter would delay the partitions of all others.
+const ARBITERS_BOUND: usize = 32 << 20;
 
 /// Messages of one frame for the replicas of one arbiter.
 #[derive(Debug)]
@@ -40,8 +44,8 @@ impl<'a> Deliveries<'a> {
             common,
             connection,
             broker,
-            for_sessions: Arc::default(),
-            for_arbiters: Arc::default(),
+            for_sessions: Budget::new(READ_BOUND),
+            for_arbiters: Budget::new(ARBITERS_BOUND),
             has_detoured: false,
         }
     }

@@ -30,8 +30,8 @@ pub const SOCKET_QUEUE_BOUND: usize = 65_536;
 /// The most datagrams that wait in each direction. Further ones are dropped, as a network would drop them.
 const DATAGRAM_BOUND: usize = 1_024;
 
-/// Reading from a connection pauses while this many of its bytes wait for the sessions actor, or for the arbiters.
-const READ_BOUND: usize = 4 << 20;
+/// Reading from a connection pauses while this many of its bytes wait for the sessions actor.
+pub(super) const READ_BOUND: usize = 4 << 20;
 
 /// The memory overhead charged for each queued frame, on top of its length.
 const FRAME_COST: usize = 256;
@@ -163,17 +163,22 @@ impl ThreadQueue {
 }
 
 /// The memory of one connection's frames that their receivers have not handled yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Budget {
+    bound: usize,
     used: AtomicUsize,
     freed: Notify,
 }
 
 impl Budget {
-    /// Waits until the queued frames use less than `READ_BOUND` bytes. The next frame's length is not considered, so
+    pub(super) fn new(bound: usize) -> Arc<Self> {
+        Arc::new(Self { bound, used: AtomicUsize::new(0), freed: Notify::new() })
+    }
+
+    /// Waits until the queued frames use less than the bound. The next frame's length is not considered, so
     /// even a frame above the bound gets through.
     pub(crate) async fn room(&self) {
-        while self.used.load(Ordering::Acquire) >= READ_BOUND {
+        while self.used.load(Ordering::Acquire) >= self.bound {
             self.freed.notified().await;
         }
     }
@@ -203,7 +208,7 @@ pub(crate) struct Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         let before = self.budget.used.fetch_sub(self.bytes, Ordering::AcqRel);
-        if before >= READ_BOUND || before == self.bytes {
+        if before >= self.budget.bound || before == self.bytes {
             self.budget.freed.notify_one();
         }
     }
@@ -344,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_reader_waits_until_what_it_has_read_is_handled() {
-        let budget = Arc::new(Budget::default());
+        let budget = Budget::new(READ_BOUND);
         let large = budget.charge(2 * READ_BOUND);
         assert_eq!(budget.room().now_or_never(), None);
         let small = budget.charge(1);
@@ -387,8 +392,19 @@ mod tests {
     }
 
     #[test]
+    fn a_reader_learns_when_its_last_frame_is_handled() {
+        let budget = Budget::new(READ_BOUND);
+        let [first, second] = [1, 1].map(|length| budget.charge(length));
+        let mut waiting = Box::pin(budget.emptied());
+        drop(first);
+        assert_eq!(waiting.as_mut().now_or_never(), None);
+        drop(second);
+        assert_eq!(waiting.now_or_never(), Some(()));
+    }
+
+    #[test]
     fn a_waiting_reader_is_woken() {
-        let budget = Arc::new(Budget::default());
+        let budget = Budget::new(READ_BOUND);
         let charge = budget.charge(READ_BOUND);
         let mut waiting = Box::pin(budget.room());
         assert_eq!(waiting.as_mut().now_or_never(), None);

@@ -67,8 +67,9 @@ struct State {
     /// The rest of a frame that an arbiter has begun to write.
     rest: VecDeque<Bytes>,
     frames: VecDeque<OutgoingFrame>,
-    /// The bytes of `frames`.
+    /// The bytes and the messages of `frames`.
     bytes: usize,
+    messages: usize,
     /// Whether further frames are dropped.
     is_closed: bool,
 }
@@ -116,7 +117,7 @@ impl Outlets {
         for outlet in self.outlets.read().values().filter(|outlet| outlet.broker == broker) {
             let state = outlet.state.lock();
             status.queued_bytes += state.bytes;
-            status.queued_messages += state.frames.iter().map(|frame| frame.load().0).sum::<usize>();
+            status.queued_messages += state.messages;
         }
         status.overflows += self.overflows.lock().get(&broker).unwrap_or(&0);
         status
@@ -148,6 +149,7 @@ impl Outlet {
             return state.is_closed;
         }
         state.bytes += frame.size();
+        state.messages += frame.load().0;
         state.frames.push_back(frame);
         drop(state);
         // A writer looks for frames when it has finished.
@@ -209,6 +211,7 @@ impl Outlet {
         let mut state = self.state.lock();
         let frame = state.frames.pop_front_if(|frame| fits(frame.size()))?;
         state.bytes -= frame.size();
+        state.messages -= frame.load().0;
         self.send_budget.arrive(self.broker, frame.load().1);
         Some(frame)
     }
@@ -223,6 +226,7 @@ impl Outlet {
         let mut state = self.state.lock();
         state.is_closed = true;
         state.bytes = 0;
+        state.messages = 0;
         let _socket = state.socket.take();
         let frames = std::mem::take(&mut state.frames);
         drop(state);
