@@ -53,6 +53,16 @@ const JAVA: Traffic = Traffic {
     replicas: 1,
     line: "produce --partitions 100 --batch-size 16384 --partitions-per-request 10 --connections 4",
 };
+const SMALL_REPLICATED: Traffic = Traffic {
+    about: "Batches of 2 KiB into 300 partitions with three replicas, 18 partitions a request, at full speed",
+    replicas: 3,
+    ..SMALL
+};
+const JAVA_REPLICATED: Traffic = Traffic {
+    about: "Batches of 16 KiB into 100 partitions with three replicas, 10 partitions a request, at full speed",
+    replicas: 3,
+    ..JAVA
+};
 const KEYED: Traffic = Traffic {
     about: "Idempotent batches of 16 KiB with keys into 100 partitions, 10 partitions a request, at full speed",
     replicas: 1,
@@ -103,7 +113,7 @@ const REPLAY: Traffic = Traffic {
 };
 
 /// All shapes, in the order in which they run.
-pub(super) const SHAPES: [Shape; 26] = [
+pub(super) const SHAPES: [Shape; 28] = [
     Shape::flushed("spread-flush", SPREAD),
     Shape::cached("spread-cache", SPREAD),
     Shape::flushed("spread-library-flush", SPREAD).through_library(),
@@ -116,6 +126,8 @@ pub(super) const SHAPES: [Shape; 26] = [
     Shape::by_default("16k-default", JAVA),
     Shape::by_default("16k-keyed-default", KEYED),
     Shape { least: Duration::from_mins(1), ..Shape::by_default("16k-minute-default", JAVA) },
+    Shape::by_default("small-replicated-default", SMALL_REPLICATED),
+    Shape::by_default("16k-replicated-default", JAVA_REPLICATED),
     Shape::flushed("replicated-flush", REPLICATED),
     Shape::by_default("lone-default", LONE),
     Shape::by_default("steady-default", STEADY),
