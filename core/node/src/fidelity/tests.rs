@@ -227,18 +227,20 @@ fn a_strict_broker_lists_only_the_keys_that_it_accepts() {
 fn a_strict_broker_limits_the_settings_and_the_deletions_of_a_request() {
     let mut admin = broker(&Fidelity::of_dev(true, &[]));
     let names = || (0..=MAX_CHANGES).map(|number| format!("n{number}"));
-    admin.world.finalize();
-    let config = AlterableConfig::default().with_name(text("consumer.session.timeout.ms"));
-    let set_in_all_groups = |admin: &mut Admin, value: &str| {
-        let configs = vec![config.clone().with_value(Some(text(value)))];
-        let resource = AlterConfigsResource::default().with_resource_type(32).with_configs(configs);
-        let resources = names().map(|name| resource.clone().with_resource_name(text(&name))).collect();
-        let request = m::IncrementalAlterConfigsRequest::default().with_resources(resources);
-        admin.request(1, &request.with_validate_only(true)).responses[0].error_code
+    let topics = || names().take(MAX_CHANGES / 10 + 1);
+    admin.request(7, &m::CreateTopicsRequest::default().with_topics(topics().map(|name| new_topic(&name)).collect()));
+    let keys = "retention.ms retention.bytes segment.ms segment.bytes segment.jitter.ms segment.index.bytes flush.ms \
+                flush.messages delete.retention.ms max.message.bytes";
+    let set = |admin: &mut Admin, topics: &mut dyn Iterator<Item = String>, value: &str| {
+        let config = |key| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default().with_configs(keys.split(' ').map(config).collect());
+        let resources = topics.map(|name| resource.clone().with_resource_type(2).with_resource_name(text(&name)));
+        let request = m::IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+        admin.request(1, &request).responses[0].error_code
     };
-    assert_eq!(alter(&mut admin, 32, "n0", "consumer.session.timeout.ms", "50000"), 0);
-    assert_eq!(set_in_all_groups(&mut admin, "50001"), ErrorCode::PolicyViolation.code());
-    assert_eq!(set_in_all_groups(&mut admin, "50000"), 0, "one of the settings does not change");
+    assert_eq!(set(&mut admin, &mut topics().take(1), "2000000"), 0);
+    assert_eq!(set(&mut admin, &mut topics(), "3000000"), ErrorCode::PolicyViolation.code());
+    assert_eq!(set(&mut admin, &mut topics(), "2000000"), 0, "the settings of one topic do not change");
     let deletion = m::DeleteTopicsRequest::default().with_topic_names(names().map(|name| topic(&name)).collect());
     let deleted = admin.request(5, &deletion.with_timeout_ms(1_000));
     assert_eq!(deleted.responses[0].error_code, ErrorCode::PolicyViolation.code());
