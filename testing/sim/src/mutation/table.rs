@@ -137,7 +137,12 @@ pub(super) const PEER: &[(Peer, Catcher)] = &[
     (Peer::IgnoreQuota, SESSIONS),
     (Peer::KeepClosedShortcut, SESSIONS),
     (Peer::DeliverAfterSessionEnd, SESSIONS),
-    (Peer::OvertakeQueued, SESSIONS),
+    (
+        Peer::OvertakeQueued,
+        Test(
+            "core/cluster/src/sessions/peer/tests/stories.rs: a_connection_becomes_a_shortcut_once_its_queue_is_empty",
+        ),
+    ),
     (
         Peer::DeliverToUninformed,
         Test("core/cluster/src/sessions/tests.rs: only_a_replica_that_knows_the_sessions_has_a_shortcut"),

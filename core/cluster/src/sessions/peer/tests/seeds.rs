@@ -88,10 +88,9 @@ fn every_broken_rule_is_noticed() {
         (Mutation::IgnoreQuota, Profile::Calm, &["bounded"][..]),
         (Mutation::KeepClosedShortcut, Profile::Faults, &["shortcuts"][..]),
         (Mutation::DeliverAfterSessionEnd, Profile::Faults, &["shortcuts"][..]),
-        (Mutation::OvertakeQueued, Profile::Faults, &["order", "losses"]),
     ];
-    // Tests in `stories.rs`, `silence.rs`, `campaigns.rs`, `presence.rs` and `sessions/tests.rs` detect the other ten.
-    assert_eq!(table.len() + 10, Mutation::ALL.len(), "each has a row");
+    // Tests in `stories.rs`, `silence.rs`, `campaigns.rs`, `presence.rs` and `sessions/tests.rs` detect the others.
+    assert_eq!(table.len() + 11, Mutation::ALL.len(), "each has a row");
     for (mutation, profile, by) in table {
         let found = noticed(mutation, profile);
         assert!(found.is_some_and(|found| by.contains(&found.1)), "{mutation:?}: {found:?}, expected {by:?}");

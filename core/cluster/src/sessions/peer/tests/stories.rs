@@ -16,7 +16,7 @@ use crate::sessions::codec::{
 };
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 use crate::sessions::{
-    LinkId, PeerEvent, SessionNotice, Sessions, SessionsEffect, SessionsEvent, SocketEffect, channel_of,
+    LinkId, PeerEvent, SessionNotice, Sessions, SessionsEffect, SessionsEvent, ShortcutChange, SocketEffect, channel_of,
 };
 
 const KEY: u128 = 0xd0;
@@ -376,6 +376,32 @@ fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     again.attempt = 2;
     story.step(accepted(20, &again));
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
+}
+
+/// Two responses wait for a connection whose window takes only one. Later ones must not overtake the second.
+fn a_connection_opens_with_a_backlog() {
+    let mut story = Story::accepted(PeerSettings { window: 1, frame_messages: 1, ..PeerSettings::default() });
+    let slot = (0..PARTITIONS).find(|slot| channel_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
+    story.io(PeerEvent::Closed { connection: 11 });
+    (1..=2).for_each(|serial| drop(story.send(slot * CLASSES + 1, serial, 0)));
+    story.step(accepted(20, &Hello { attempt: 2, ..hello(0, 1) }));
+    story.io(PeerEvent::Written { connection: 20, bytes: usize::MAX });
+    let outcome = |effects: Vec<SessionsEffect>| {
+        let may_send =
+            |effect: &SessionsEffect| matches!(effect, SessionsEffect::Shortcut(ShortcutChange::MaySend { .. }));
+        (frames(&effects).len(), effects.iter().any(may_send))
+    };
+    assert_eq!(outcome(story.keepalive(20)), (1, false));
+    assert_eq!(outcome(story.io(PeerEvent::Written { connection: 20, bytes: usize::MAX })), (1, true));
+}
+
+#[test]
+fn a_connection_becomes_a_shortcut_once_its_queue_is_empty() {
+    a_connection_opens_with_a_backlog();
+    assert_noticed(
+        "a_connection_becomes_a_shortcut_once_its_queue_is_empty",
+        &[(Mutation::OvertakeQueued, a_connection_opens_with_a_backlog)],
+    );
 }
 
 /// 100,000 partitions each send a message as soon as a session begins. The send queue must hold them all.
