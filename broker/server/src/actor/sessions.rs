@@ -13,8 +13,9 @@ use millrace_types::{Instant, Now};
 use super::arbiter::{ArbiterHost, ArbiterState};
 use super::sessions_handle::SessionsHandle;
 use super::turn::{self, Behaviour, TurnOutcome};
+use crate::inbox::budget::Charge;
 use crate::metrics::gauge_value;
-use crate::peer::handoff::{Charge, SocketEvent, SocketEventQueue, SocketQueue};
+use crate::peer::handoff::{SocketEvent, SocketEventQueue, SocketQueue};
 use crate::state::PeerReport;
 
 /// How often the session statistics for metrics and the HTTP interface are published while no session changes.

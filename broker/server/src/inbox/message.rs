@@ -5,19 +5,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_cluster::sessions::PeerMessage;
 use millrace_node::host::{Message, Stage, WalWrite};
 use millrace_node::wire::Frame;
 use millrace_node::{Answer, Call};
+use millrace_raft::ReplicaInstance;
 use millrace_replica::{ForceRefusal, ForceResult};
 use millrace_storage::{DiskError, FlushedLog};
 use millrace_types::{BrokerId, TopicPartition};
 use tokio::sync::oneshot;
 
+use super::budget::Charge;
 use super::countdown::Countdown;
 use crate::net::hang_up::HangUp;
 use crate::net::limits::Permit;
 use crate::net::unauthenticated_clients::{Eviction, UnauthenticatedGuard};
-use crate::peer::deliveries::Delivery;
 use crate::tls::ListenerSecurity;
 
 /// Work for an arbiter. If a variant carries a [`Countdown`], the arbiter drops it to signal that the work is done.
@@ -49,6 +51,15 @@ pub enum ArbiterMessage {
     DrainSessions(Countdown),
     /// Run one shutdown stage on the arbiter's partitions and coordinators.
     Stop(Stage, Countdown),
+}
+
+/// Messages of one frame for the replicas of one arbiter.
+#[derive(Debug)]
+pub struct Delivery {
+    pub(crate) from: ReplicaInstance,
+    pub(crate) messages: Vec<PeerMessage>,
+    /// The frame counts against its connection until all arbiters have taken their messages.
+    pub(crate) _charge: Arc<Charge>,
 }
 
 /// The socket of a new client.

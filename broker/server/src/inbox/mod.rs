@@ -7,6 +7,7 @@
 //! *Completions* come from the storage threads over a bounded channel. A storage thread blocks while the channel is
 //! full, but an arbiter never blocks, so the two cannot deadlock.
 
+pub(crate) mod budget;
 pub mod countdown;
 pub mod message;
 pub(crate) mod placement;

@@ -11,21 +11,16 @@ use millrace_raft::ReplicaInstance;
 use millrace_types::BrokerId;
 
 use super::common::PeerContext;
-use super::handoff::{Budget, Charge, READ_BOUND, SocketEvent};
-use crate::inbox::message::ArbiterMessage;
+use super::handoff::SocketEvent;
+use crate::inbox::budget::{Budget, Charge};
+use crate::inbox::message::{ArbiterMessage, Delivery};
 
-/// Reading from a connection pauses while this many of its bytes wait for arbiters. With a low bound, a short stall of
+/// Reading from a connection pauses while this many of its bytes wait for the sessions actor.
+const SESSIONS_BOUND: usize = 4 << 20;
+
+/// The same for the bytes that wait for arbiters. With a low bound, a short stall of
 /// one arbiter would delay the partitions of all others.
 const ARBITERS_BOUND: usize = 32 << 20;
-
-/// Messages of one frame for the replicas of one arbiter.
-#[derive(Debug)]
-pub struct Delivery {
-    pub(crate) from: ReplicaInstance,
-    pub(crate) messages: Vec<PeerMessage>,
-    /// The frame counts against its connection until all arbiters have taken their messages.
-    _charge: Arc<Charge>,
-}
 
 /// The frames of one connection that are on their way to their receivers.
 pub(super) struct Deliveries<'a> {
@@ -44,7 +39,7 @@ impl<'a> Deliveries<'a> {
             common,
             connection,
             broker,
-            for_sessions: Budget::new(READ_BOUND),
+            for_sessions: Budget::new(SESSIONS_BOUND),
             for_arbiters: Budget::new(ARBITERS_BOUND),
             has_detoured: false,
         }

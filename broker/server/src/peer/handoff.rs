@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect};
@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 
 use super::opened::OpenedConnection;
 use crate::inbox::Inbox;
+use crate::inbox::budget::Charge;
 use crate::metrics::GOSSIP_UNSENT;
 
 /// Once this many socket operations are queued, each further write is dropped and its connection is reset.
@@ -29,12 +30,6 @@ pub const SOCKET_QUEUE_BOUND: usize = 65_536;
 
 /// The most datagrams that wait in each direction. Further ones are dropped, as a network would drop them.
 const DATAGRAM_BOUND: usize = 1_024;
-
-/// Reading from a connection pauses while this many of its bytes wait for the sessions actor.
-pub(super) const READ_BOUND: usize = 4 << 20;
-
-/// The memory overhead charged for each queued frame, on top of its length.
-const FRAME_COST: usize = 256;
 
 /// The number of the thread that serves the control channels. The record threads follow.
 pub(super) const CONTROL_THREAD: usize = 0;
@@ -158,58 +153,6 @@ impl ThreadQueue {
                 return !stopped;
             }
             self.changed.notified().await;
-        }
-    }
-}
-
-/// The memory of one connection's frames that their receivers have not handled yet.
-#[derive(Debug)]
-pub(crate) struct Budget {
-    bound: usize,
-    used: AtomicUsize,
-    freed: Notify,
-}
-
-impl Budget {
-    pub(super) fn new(bound: usize) -> Arc<Self> {
-        Arc::new(Self { bound, used: AtomicUsize::new(0), freed: Notify::new() })
-    }
-
-    /// Waits until the queued frames use less than the bound. The next frame's length is not considered, so
-    /// even a frame above the bound gets through.
-    pub(crate) async fn room(&self) {
-        while self.used.load(Ordering::Acquire) >= self.bound {
-            self.freed.notified().await;
-        }
-    }
-
-    /// Waits until all frames are handled.
-    pub(crate) async fn emptied(&self) {
-        while self.used.load(Ordering::Acquire) > 0 {
-            self.freed.notified().await;
-        }
-    }
-
-    /// Charges a frame to the connection's memory budget until the returned guard is dropped.
-    pub(crate) fn charge(self: &Arc<Self>, length: usize) -> Charge {
-        let bytes = length + FRAME_COST;
-        self.used.fetch_add(bytes, Ordering::AcqRel);
-        Charge { budget: Arc::clone(self), bytes }
-    }
-}
-
-/// A guard that counts one frame's memory against its connection's [`Budget`] until the guard is dropped.
-#[derive(Debug)]
-pub(crate) struct Charge {
-    budget: Arc<Budget>,
-    bytes: usize,
-}
-
-impl Drop for Charge {
-    fn drop(&mut self) {
-        let before = self.budget.used.fetch_sub(self.bytes, Ordering::AcqRel);
-        if before >= self.budget.bound || before == self.bytes {
-            self.budget.freed.notify_one();
         }
     }
 }
@@ -348,18 +291,6 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_waits_until_what_it_has_read_is_handled() {
-        let budget = Budget::new(READ_BOUND);
-        let large = budget.charge(2 * READ_BOUND);
-        assert_eq!(budget.room().now_or_never(), None);
-        let small = budget.charge(1);
-        drop(large);
-        assert_eq!(budget.room().now_or_never(), Some(()), "a small one does not hold it up");
-        drop(small);
-        assert_eq!(budget.used.load(Ordering::Relaxed), 0);
-    }
-
-    #[test]
     fn the_time_of_the_last_bytes_comes_before_other_events() {
         let arrivals = SocketEventQueue::new(Inbox::new());
         let closed = SessionsEvent::Peer { broker: BrokerId(2), event: PeerEvent::Closed { connection: 7 } };
@@ -389,26 +320,5 @@ mod tests {
         assert_eq!(queue.of_thread(CONTROL_THREAD).take(&mut taken).now_or_never(), Some(true));
         assert_eq!((taken.datagrams.len(), arrivals.take_datagrams().len()), (DATAGRAM_BOUND, DATAGRAM_BOUND));
         assert!(!arrivals.has_datagrams());
-    }
-
-    #[test]
-    fn a_reader_learns_when_its_last_frame_is_handled() {
-        let budget = Budget::new(READ_BOUND);
-        let [first, second] = [1, 1].map(|length| budget.charge(length));
-        let mut waiting = Box::pin(budget.emptied());
-        drop(first);
-        assert_eq!(waiting.as_mut().now_or_never(), None);
-        drop(second);
-        assert_eq!(waiting.now_or_never(), Some(()));
-    }
-
-    #[test]
-    fn a_waiting_reader_is_woken() {
-        let budget = Budget::new(READ_BOUND);
-        let charge = budget.charge(READ_BOUND);
-        let mut waiting = Box::pin(budget.room());
-        assert_eq!(waiting.as_mut().now_or_never(), None);
-        drop(charge);
-        assert_eq!(waiting.now_or_never(), Some(()));
     }
 }
