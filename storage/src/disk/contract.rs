@@ -222,10 +222,6 @@ pub trait File: Send + Sync + std::fmt::Debug {
         self.write_at(pos, &[blocks])
     }
 
-    /// Asks the kernel to begin reading `range` into memory. It may block on a busy device, so call it on a storage
-    /// thread only.
-    fn read_ahead(&self, _range: Range<u64>) {}
-
     /// Returns a value that changes whenever pages in memory may have changed unseen. Without one, a reader cannot rely
     /// on what it has seen of them before.
     fn cache_stamp(&self) -> Option<CacheStamp> {

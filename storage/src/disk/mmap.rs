@@ -149,11 +149,6 @@ impl Mapping {
         }
     }
 
-    /// Asks the kernel to begin loading the pages of `range`.
-    pub(super) fn read_ahead(&self, range: Range<usize>) {
-        let _only_a_hint = self.raw.advise_range(memmap2::Advice::WillNeed, range.start, range.len());
-    }
-
     /// Whether every page of `range` is in memory.
     pub(crate) fn is_resident(&self, range: Range<usize>) -> io::Result<bool> {
         const CHUNK_PAGES: usize = 256;

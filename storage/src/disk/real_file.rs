@@ -274,13 +274,6 @@ impl File for RealFile {
         found.is_ok_and(|(mapping, mapped)| mapping.is_resident(mapped).unwrap_or(false))
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        // The read that follows reports any failure.
-        if let Ok((mapping, mapped)) = self.mapped_range(&range, 0) {
-            mapping.read_ahead(mapped);
-        }
-    }
-
     fn cache_stamp(&self) -> Option<CacheStamp> {
         let metadata = self.descriptor.file().and_then(|file| file.metadata()).ok()?;
         let change = (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());

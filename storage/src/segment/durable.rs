@@ -78,10 +78,6 @@ impl File for DurableName {
         self.file.is_resident(range)
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        self.file.read_ahead(range);
-    }
-
     fn cache_stamp(&self) -> Option<CacheStamp> {
         self.file.cache_stamp()
     }

@@ -15,7 +15,7 @@ const WARM_TAIL: u64 = 16 << 20;
 /// A longer read asks the kernel whether even those bytes are in memory. For a shorter one, checksums are cheaper.
 const SHORT_READ: u64 = 64 << 10;
 
-/// After a long read from the disk, the kernel reads as much again in the background, up to this many bytes.
+/// Beside a long read from the disk, as much again is read ahead, up to this many bytes.
 const READ_AHEAD: u64 = 1 << 20;
 
 /// The range of a segment to read.
@@ -56,11 +56,15 @@ impl Segment {
         let file = self.file()?;
         let end = within(start, end, file.len());
         let touched = reach.min(end);
-        let is_replay = self.may_be_cold(start) || touched - start > SHORT_READ;
+        let is_old = self.may_be_cold(start);
+        let is_long = touched - start > SHORT_READ;
+        let is_replay = is_old || is_long;
         // The short end of one replay must not make all later ones verify the whole segment.
         let asks_kernel = self.is_replayed.swap(is_replay, Ordering::Relaxed) || is_replay;
         let is_appended = start >= self.reread_below.load(Ordering::Relaxed);
-        let stamp = if !is_appended && touched - start > SHORT_READ { file.cache_stamp() } else { None };
+        // Followers read each append before its flush, and the next append would change the stamp.
+        let is_live = !is_old && self.pinned.load(Ordering::Relaxed);
+        let stamp = if is_long && !is_appended && !is_live { file.cache_stamp() } else { None };
         let generation = stamp.map(|stamp| self.verified.lock().begin_read(stamp));
         if asks_kernel && !file.is_resident(start..touched) {
             self.distrust_pages();
@@ -152,9 +156,21 @@ impl Segment {
         let touched = reach.min(within(start, end, file.len()));
         // Other readers can meet the first pages long before the last have arrived.
         self.distrust_pages();
-        let ahead = if touched - start > SHORT_READ { (touched - start).min(READ_AHEAD) } else { 0 };
-        file.read_ahead(start..(touched + ahead).min(within(start, end, file.len())));
         file.warm(start..touched)
+    }
+
+    /// The file positions that a reader will probably want after a long read of `range`.
+    pub(crate) fn ahead_of(&self, range: Range) -> Option<std::ops::Range<u64>> {
+        let ([start, reach, end], _) = self.window(range)?;
+        let len = reach.saturating_sub(start);
+        (len > SHORT_READ && reach < end).then(|| reach..end.min(reach + len.min(READ_AHEAD)))
+    }
+
+    /// Loads the pages at `positions`, on a storage thread. A failure is left to the read that needs them.
+    pub(crate) fn warm_ahead(self: &Arc<Self>, positions: std::ops::Range<u64>) {
+        self.distrust_pages();
+        let _only_a_guess = self.file().and_then(|file| file.warm(positions));
+        self.distrust_pages();
     }
 
     /// The file positions at which a read of `range` begins, up to which it touches pages, and at which the range ends.

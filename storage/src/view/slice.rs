@@ -10,6 +10,7 @@ use thiserror::Error;
 use super::LogView;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
+use crate::flusher::StorageJob;
 use crate::segment::{Pages, ReadRange, Segment};
 
 /// Whole, intact record batches of one segment.
@@ -63,6 +64,15 @@ impl WarmJob {
 
     pub(super) const fn search(view: LogView, wanted: TimeQuery, upto: Offset) -> Self {
         Self(Warm::Search { view, wanted, upto })
+    }
+
+    /// Returns a job that loads the pages behind those of a long read, for a consumer that catches up.
+    #[must_use]
+    pub fn read_ahead(&self) -> Option<StorageJob> {
+        let Warm::Batches { segment, range } = &self.0 else { return None };
+        let positions = segment.ahead_of(*range)?;
+        let segment = Arc::clone(segment);
+        Some(StorageJob::background("read ahead", move || segment.warm_ahead(positions)))
     }
 
     /// Loads the pages. A failure is returned by the read or search that follows.

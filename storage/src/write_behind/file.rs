@@ -268,10 +268,6 @@ impl File for BufferedFile {
         self.file.is_resident(self.written(range))
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        self.file.read_ahead(self.written(range));
-    }
-
     fn cache_stamp(&self) -> Option<CacheStamp> {
         self.file.cache_stamp()
     }

@@ -186,8 +186,12 @@ pub(super) fn answer_message(to: ReplyTo, answer: Answer) -> Option<Message> {
 /// Loads a file range into the page cache on a storage thread, then sends `done`.
 pub(super) fn warm(job: WarmJob, done: Message, host: &mut impl Host) {
     let complete = host.completer();
+    let ahead = job.read_ahead();
     host.run(StorageJob::new("warm", move || {
         job.run();
         complete(done);
     }));
+    if let Some(ahead) = ahead {
+        host.run(ahead);
+    }
 }

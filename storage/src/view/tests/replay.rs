@@ -72,6 +72,15 @@ fn a_batch_that_another_program_overwrites_is_verified_again() {
 }
 
 #[test]
+fn a_long_read_is_followed_by_as_many_bytes_but_never_beyond_its_end() {
+    let (_dir, log) = restarted();
+    let segment = Arc::clone(&log.view().published.segments.load()[0]);
+    let ahead = |max_bytes| segment.ahead_of(ReadRange { from: 0, upto: BATCHES, max_bytes, at_least_one: true });
+    assert_eq!([50_000, 100_000].map(ahead), [None, Some(100_000..200_000)]);
+    assert_eq!([200_000, 400_000].map(ahead), [Some(200_000..log.size_bytes()), None]);
+}
+
+#[test]
 fn trust_in_changed_pages_is_noticed() {
     assert_noticed(
         "trust_in_changed_pages_is_noticed",

@@ -13,8 +13,8 @@
 //! Before it sends bytes that may not be in the page cache, the broker checks them with `mincore`. It does so for bytes
 //! in a sealed segment, for bytes more than 16 MiB before the log's end, and for reads of more than 64 KiB.
 //!
-//! A storage thread loads missing ranges with `MADV_POPULATE_READ`, and the batches are verified. It also lets the kernel
-//! read the next range ahead. A fetch has up to eight ranges loaded at a time, and then reads again. After three such
+//! A storage thread loads missing ranges with `MADV_POPULATE_READ`, and the batches are verified. A background thread
+//! loads the next range ahead. A fetch has up to eight ranges loaded at a time, and then reads again. After three such
 //! rounds, it answers with the records that it has. An unreadable page gives KAFKA_STORAGE_ERROR.
 
 use std::collections::{BTreeMap, HashMap};
