@@ -222,8 +222,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
         self.write_at(pos, &[blocks])
     }
 
-    /// Returns a value that changes whenever pages in memory may have changed unseen. Without one, a reader cannot rely
-    /// on what it has seen of them before.
+    /// Returns a value that changes when the file is written, and every few seconds. Without one, a reader cannot rely
+    /// on what it has seen of the pages before.
     fn cache_stamp(&self) -> Option<CacheStamp> {
         None
     }
@@ -237,6 +237,6 @@ pub const BLOCK: usize = 4096;
 pub struct CacheStamp {
     /// The file's inode, and the seconds and nanoseconds of its last change, by whichever program.
     pub(super) change: (u64, i64, i64),
-    /// How often the file has been idle. Another program may have loaded its pages again meanwhile.
-    pub(super) idle_times: u64,
+    /// Limits the age of a stamp, since nothing shows that another program has loaded an evicted page again.
+    pub(super) period: u64,
 }

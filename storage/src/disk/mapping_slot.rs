@@ -1,7 +1,7 @@
 //! Holds the mapping of an open file, and releases it when it is idle or too much of it is touched (`touched.rs`).
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -14,8 +14,18 @@ const BACK: usize = 8 << 20;
 /// The files that hold a mapping.
 static HOLDERS: Mutex<Vec<Weak<MappingSlot>>> = Mutex::new(Vec::new());
 
-/// Releases the mappings that no read has used since the previous call. This may take milliseconds for each.
+/// The calls of [`release_idle_mappings`] so far.
+static ROUNDS: AtomicU64 = AtomicU64::new(0);
+
+/// A number that changes with every second call of [`release_idle_mappings`].
+pub(super) fn period() -> u64 {
+    ROUNDS.load(Relaxed) / 2
+}
+
+/// Releases the mappings that no read has used since the previous call. This may take milliseconds for each. Every
+/// second call also changes the [stamps](super::File::cache_stamp) of all files.
 pub fn release_idle_mappings() {
+    ROUNDS.fetch_add(1, Relaxed);
     let mut holders = std::mem::take(&mut *HOLDERS.lock());
     holders.retain(|slot| slot.upgrade().is_some_and(|slot| slot.keep_if_used()));
     HOLDERS.lock().append(&mut holders);
@@ -39,8 +49,6 @@ struct Held {
     /// The highest position at which a read has begun, and whether one has gone back, since the file was last idle.
     furthest: usize,
     is_reread: bool,
-    /// How often the mapping was released because the file was idle.
-    idle_times: u64,
 }
 
 impl Held {
@@ -81,11 +89,6 @@ impl MappingSlot {
         Ok(mapping)
     }
 
-    /// How often the file has been idle.
-    pub(super) fn idle_times(&self) -> u64 {
-        self.held.lock().idle_times
-    }
-
     fn list(self: &Arc<Self>) {
         let mut holders = HOLDERS.lock();
         // A program that never releases idle mappings must not collect the entries of closed files.
@@ -105,7 +108,6 @@ impl MappingSlot {
             held.release();
             held.furthest = 0;
             held.is_reread = false;
-            held.idle_times += 1;
         }
         held.is_listed
     }

@@ -35,9 +35,8 @@ fn a_replay_keeps_few_pages_mapped_and_an_idle_file_none() {
     let stamp = file.cache_stamp();
     release_idle_mappings();
     assert!(mapped(dir.path()).1 > 128 * MIB, "a second pass keeps its pages while the file is in use");
-    assert_eq!(file.cache_stamp(), stamp);
     release_idle_mappings();
-    assert_ne!(file.cache_stamp(), stamp, "another program may load the pages of an idle file again");
+    assert_ne!(file.cache_stamp(), stamp, "another program may have loaded pages again");
     assert_eq!(mapped(dir.path()), (1, 0), "a reader still has bytes of it");
     assert_eq!(held, "first");
     drop(held);
