@@ -26,7 +26,11 @@ fn restarted() -> (TempDir, Log) {
     }
     log.take_flush().unwrap().run().unwrap();
     drop(log);
-    (dir, open().unwrap().0)
+    // A replica flushes the records that its start has found. Until then, the segment counts as being written.
+    let (mut log, recovery) = open().unwrap();
+    recovery.flush.unwrap().run().unwrap();
+    log.flushed(BATCHES);
+    (dir, log)
 }
 
 /// Reads from `from` to `upto` as a consumer does, and returns the offset after the last batch that it gets.
