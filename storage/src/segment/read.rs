@@ -98,7 +98,7 @@ impl Segment {
             return Ok(if is_corrupt { ReadResult::Corrupt } else { empty });
         }
         // A first batch above the size limit reaches beyond the pages that the kernel was asked about.
-        let generation = generation.filter(|_| start + end as u64 <= touched);
+        let generation = if start + end as u64 <= touched { generation } else { None };
         let offsets = first.header.base_offset..next;
         let is_cached = is_cached || generation.is_some_and(|now| self.verified.lock().covers(now, &offsets));
         Ok(ReadResult::Batches {

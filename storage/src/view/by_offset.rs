@@ -128,7 +128,10 @@ impl LogView {
             ReadResult::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
             ReadResult::Batches { bytes, first, next, is_cached, generation } => {
                 let is_older = segments.last().is_some_and(|last| last.base() > segment.base());
-                let source = generation.filter(|_| !is_cached).map(|generation| (Arc::clone(segment), generation));
+                let source = match generation {
+                    Some(generation) if !is_cached => Some((Arc::clone(segment), generation)),
+                    _ => None,
+                };
                 Ok(Unverified { slice: Slice { bytes, first, next, is_older, cold: None }, is_cached, source })
             }
             ReadResult::Cold => Ok(empty(Some(WarmJob::new(segment.clone(), range)))),

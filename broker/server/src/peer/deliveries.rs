@@ -18,8 +18,8 @@ use crate::inbox::message::{ArbiterMessage, Delivery};
 /// Reading from a connection pauses while this many of its bytes wait for the sessions actor.
 const SESSIONS_BOUND: usize = 4 << 20;
 
-/// The same for the bytes that wait for arbiters. With a low bound, a short stall of
-/// one arbiter would delay the partitions of all others.
+/// The same for the bytes that wait for arbiters. With a low bound, a short stall of one arbiter would delay the
+/// partitions of all others.
 const ARBITERS_BOUND: usize = 32 << 20;
 
 /// The frames of one connection that are on their way to their receivers.

@@ -205,8 +205,8 @@ impl Link {
 
     /// Passes received frames on.
     ///
-    /// A keepalive is passed on only if it is the connection's first frame. The sessions actor does not need the others: every
-    /// read is already reported to it as a sign of life, even in the middle of a long frame.
+    /// A keepalive is passed on only if it is the connection's first frame. The sessions actor does not need the
+    /// others: every read is already reported to it as a sign of life, even in the middle of a long frame.
     async fn reading(&self, common: &PeerContext, mut read: impl AsyncRead + Unpin) -> io::Result<()> {
         let mut turn = TurnBudget::default();
         let mut reader = FrameReader::new(MAX_FRAME);

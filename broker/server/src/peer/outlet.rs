@@ -48,7 +48,7 @@ pub(super) struct Outlet {
     pub(super) ended: Notify,
 }
 
-/// Who may write to the socket.
+/// The thread that may write to the socket now.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Writer {
     Nobody,

@@ -187,7 +187,10 @@ impl Shortcuts {
 impl Deliveries {
     fn sender(&self, connection: LinkId, frame: &IncomingFrame) -> Option<ReplicaInstance> {
         let Ok(PeerFrame::Messages(messages)) = &frame.decoded else { return None };
-        self.senders.get(&connection).copied().filter(|_| self.are_informed(messages))
+        if !self.are_informed(messages) {
+            return None;
+        }
+        self.senders.get(&connection).copied()
     }
 
     #[mutation(DeliverToUninformed => true)]
