@@ -27,7 +27,7 @@ pub enum Mutation {
     TrustReadBytes,
     /// Verified batches stay trusted although their pages may have come back from the disk (rule W8).
     TrustReloadedPages,
-    /// Verified batches stay trusted although the stamp of their file has changed (rule W8).
+    /// Verified batches stay trusted although their file has changed, and never expire (rule W8).
     TrustChangedFile,
     /// A recovery takes the producer of a flushed batch from its header, without a check (rule W8).
     TrustFlushedProducer,

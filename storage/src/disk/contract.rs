@@ -222,8 +222,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
         self.write_at(pos, &[blocks])
     }
 
-    /// Returns a value that changes when the file is written, and every few seconds. Without one, a reader cannot rely
-    /// on what it has seen of the pages before.
+    /// Returns the file's last change and the current time. Without them, a reader cannot rely on what it has seen of
+    /// the pages before.
     fn cache_stamp(&self) -> Option<CacheStamp> {
         None
     }
@@ -233,10 +233,9 @@ pub trait File: Send + Sync + std::fmt::Debug {
 pub const BLOCK: usize = 4096;
 
 /// See [`File::cache_stamp`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct CacheStamp {
     /// The file's inode, and the seconds and nanoseconds of its last change, by whichever program.
-    pub(super) change: (u64, i64, i64),
-    /// Limits the age of a stamp, since nothing shows that another program has loaded an evicted page again.
-    pub(super) period: u64,
+    pub(crate) change: (u64, i64, i64),
+    pub(crate) taken: std::time::Instant,
 }

@@ -1,7 +1,7 @@
 //! Holds the mapping of an open file, and releases it when it is idle or too much of it is touched (`touched.rs`).
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -14,18 +14,8 @@ const BACK: usize = 8 << 20;
 /// The files that hold a mapping.
 static HOLDERS: Mutex<Vec<Weak<MappingSlot>>> = Mutex::new(Vec::new());
 
-/// The calls of [`release_idle_mappings`] so far.
-static ROUNDS: AtomicU64 = AtomicU64::new(0);
-
-/// A number that changes with every second call of [`release_idle_mappings`].
-pub(super) fn period() -> u64 {
-    ROUNDS.load(Relaxed) / 2
-}
-
-/// Releases the mappings that no read has used since the previous call. This may take milliseconds for each. Every
-/// second call also changes the [stamps](super::File::cache_stamp) of all files.
+/// Releases the mappings that no read has used since the previous call. This may take milliseconds for each.
 pub fn release_idle_mappings() {
-    ROUNDS.fetch_add(1, Relaxed);
     let mut holders = std::mem::take(&mut *HOLDERS.lock());
     holders.retain(|slot| slot.upgrade().is_some_and(|slot| slot.keep_if_used()));
     HOLDERS.lock().append(&mut holders);

@@ -15,7 +15,7 @@ use rustix::io::{Errno, pwritev};
 use smallvec::SmallVec;
 
 use super::descriptors::Descriptor;
-use super::mapping_slot::{self, MappingSlot};
+use super::mapping_slot::MappingSlot;
 use super::mmap::{self, Mapping};
 use super::{CacheStamp, DiskError, File, WriteGuarantee};
 
@@ -277,7 +277,7 @@ impl File for RealFile {
     fn cache_stamp(&self) -> Option<CacheStamp> {
         let metadata = self.descriptor.file().and_then(|file| file.metadata()).ok()?;
         let change = (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
-        Some(CacheStamp { change, period: mapping_slot::period() })
+        Some(CacheStamp { change, taken: std::time::Instant::now() })
     }
 }
 

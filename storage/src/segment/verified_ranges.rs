@@ -1,9 +1,10 @@
 //! The offsets of a segment that a reader has verified, for as long as their pages stay as they are (rule W8).
 //!
 //! Several consumers that replay a log then pay for each checksum once. The segment forgets all ranges when any page may
-//! come back from the disk, and when the [stamp](crate::disk::File::cache_stamp) of its file changes.
+//! come back from the disk, when its file changes, and after [`LIFETIME`].
 
 use std::ops::Range;
+use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
@@ -13,12 +14,16 @@ use crate::disk::CacheStamp;
 /// The most ranges of a segment. Each consumer that reads far from all others needs one.
 const MAX_RANGES: usize = 8;
 
+/// The longest time that a verification counts. Nothing shows that another program has loaded an evicted page again.
+const LIFETIME: Duration = Duration::from_secs(10);
+
 /// The verified ranges of one segment.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedRanges {
     /// They neither overlap nor touch. The range that has grown last comes last.
     ranges: Vec<Range<Offset>>,
-    stamp: CacheStamp,
+    /// The stamp of the first read that the ranges may stem from.
+    stamp: Option<CacheStamp>,
     /// How often the ranges were forgotten.
     generation: u64,
 }
@@ -27,7 +32,7 @@ impl VerifiedRanges {
     /// Begins a read of a file that has `stamp`. Returns the generation for [`Self::covers`] and [`Self::add`].
     pub(super) fn begin_read(&mut self, stamp: CacheStamp) -> u64 {
         if self.is_outdated(stamp) {
-            self.stamp = stamp;
+            self.stamp = Some(stamp);
             self.forget();
         }
         self.generation
@@ -35,7 +40,7 @@ impl VerifiedRanges {
 
     #[mutation(TrustChangedFile => false)]
     fn is_outdated(&self, stamp: CacheStamp) -> bool {
-        self.stamp != stamp
+        self.stamp.is_none_or(|first| first.change != stamp.change || first.taken + LIFETIME <= stamp.taken)
     }
 
     #[mutation(TrustReloadedPages)]
@@ -70,6 +75,8 @@ impl VerifiedRanges {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
 
     #[test]
@@ -86,10 +93,24 @@ mod tests {
     #[test]
     fn a_read_that_began_before_pages_were_loaded_proves_nothing() {
         let mut verified = VerifiedRanges::default();
-        let earlier = verified.begin_read(CacheStamp::default());
+        let stamp = CacheStamp { change: (1, 2, 3), taken: Instant::now() };
+        let earlier = verified.begin_read(stamp);
         verified.forget();
         verified.add(earlier, 0..5);
-        let later = verified.begin_read(CacheStamp::default());
+        let later = verified.begin_read(stamp);
         assert!(!verified.covers(later, &(0..5)));
+    }
+
+    #[test]
+    fn a_verification_expires_although_reads_go_on() {
+        let mut verified = VerifiedRanges::default();
+        let start = Instant::now();
+        let stamp = |seconds| CacheStamp { change: (1, 2, 3), taken: start + Duration::from_secs(seconds) };
+        let first = verified.begin_read(stamp(0));
+        verified.add(first, 0..5);
+        for (seconds, counts) in [(5, true), (9, true), (10, false)] {
+            let generation = verified.begin_read(stamp(seconds));
+            assert_eq!(verified.covers(generation, &(0..5)), counts, "after {seconds} s");
+        }
     }
 }

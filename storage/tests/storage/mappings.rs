@@ -32,11 +32,9 @@ fn a_replay_keeps_few_pages_mapped_and_an_idle_file_none() {
     for step in 0..160 {
         file.warm(step * MIB..(step + 1) * MIB).expect("reads");
     }
-    let stamp = file.cache_stamp();
     release_idle_mappings();
     assert!(mapped(dir.path()).1 > 128 * MIB, "a second pass keeps its pages while the file is in use");
     release_idle_mappings();
-    assert_ne!(file.cache_stamp(), stamp, "another program may have loaded pages again");
     assert_eq!(mapped(dir.path()), (1, 0), "a reader still has bytes of it");
     assert_eq!(held, "first");
     drop(held);
