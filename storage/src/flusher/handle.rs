@@ -15,6 +15,10 @@ use crate::disk::DiskError;
 use crate::shared_journal::SharedJournal;
 use crate::wal;
 
+/// An optional job is dropped if this many jobs wait before it. Their number has no other bound, and a full queue would
+/// hold up the jobs that must run.
+pub(super) const OPTIONAL_BACKLOG: usize = 32;
+
 /// Sends jobs to the storage threads. Clones share the threads, which end with [`StorageHandle::stop`] or when the last
 /// handle is dropped.
 #[derive(Clone)]
@@ -103,6 +107,9 @@ impl StorageHandle {
     /// # Errors
     /// [`QueueFull`], and the job.
     pub fn offer_job(&self, job: StorageJob) -> Result<(), (QueueFull, StorageJob)> {
+        if job.is_optional() && self.0.background.len() >= OPTIONAL_BACKLOG {
+            return Ok(());
+        }
         let (queue, sender) =
             if job.is_background() { ("background", &self.0.background) } else { ("disk", &self.0.jobs) };
         match self.offer(queue, sender, &self.0.stats.jobs_waiting, |_| JobMessage::Job(job)) {

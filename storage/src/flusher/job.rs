@@ -61,6 +61,7 @@ pub struct StorageJob {
 enum Work {
     Once(Box<dyn FnOnce() + Send>),
     Background(Box<dyn FnOnce() + Send>),
+    Optional(Box<dyn FnOnce() + Send>),
     Removal(Box<dyn FnMut() -> bool + Send>),
 }
 
@@ -73,6 +74,11 @@ impl StorageJob {
     /// A job that nothing waits for and that may take seconds on a busy disk. It runs on a background thread.
     pub fn background(name: &'static str, work: impl FnOnce() + Send + 'static) -> Self {
         Self { name, work: Work::Background(Box::new(work)), token: None }
+    }
+
+    /// A background job that only saves time. It is dropped if the background threads are behind.
+    pub(crate) fn optional(name: &'static str, work: impl FnOnce() + Send + 'static) -> Self {
+        Self { name, work: Work::Optional(Box::new(work)), token: None }
     }
 
     /// Creates a job that removes files on a background thread. Each call of `step` removes a few files and returns
@@ -98,6 +104,11 @@ impl StorageJob {
         !matches!(self.work, Work::Once(_))
     }
 
+    /// Whether the job may be dropped.
+    pub(super) const fn is_optional(&self) -> bool {
+        matches!(self.work, Work::Optional(_))
+    }
+
     /// Whether the job removes files.
     pub(super) const fn is_removal(&self) -> bool {
         matches!(self.work, Work::Removal(_))
@@ -114,7 +125,7 @@ impl StorageJob {
     /// Runs the job, or one step of it if it removes files. Returns the job if steps remain.
     pub(super) fn step(mut self) -> Option<Self> {
         match self.work {
-            Work::Once(work) | Work::Background(work) => work(),
+            Work::Once(work) | Work::Background(work) | Work::Optional(work) => work(),
             Work::Removal(ref mut step) => return step().then_some(self),
         }
         None

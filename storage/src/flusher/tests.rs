@@ -603,6 +603,27 @@ fn nothing_waits_for_removals() {
 }
 
 #[test]
+fn optional_jobs_never_fill_the_queue_of_blocked_background_threads() {
+    let stage = Stage::new(StorageOptions::default());
+    for _ in 0..BACKGROUND_THREADS {
+        let (began, go) = stage.gate.clone();
+        let wait = move || {
+            began.send(()).unwrap();
+            go.recv().unwrap();
+        };
+        stage.handle.run(StorageJob::background("wait", wait)).unwrap();
+        stage.began.recv().unwrap();
+    }
+    for _ in 0..10_000 {
+        stage.handle.run(StorageJob::optional("read ahead", || {})).unwrap();
+    }
+    assert_eq!(stage.handle.0.background.len(), super::handle::OPTIONAL_BACKLOG);
+    for _ in 0..BACKGROUND_THREADS {
+        stage.go.send(()).unwrap();
+    }
+}
+
+#[test]
 fn a_stop_does_not_wait_for_the_end_of_a_removal() {
     let stage = Stage::new(StorageOptions::default());
     let (began, go) = stage.gate.clone();

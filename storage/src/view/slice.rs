@@ -72,7 +72,7 @@ impl WarmJob {
         let Warm::Batches { segment, range } = &self.0 else { return None };
         let positions = segment.ahead_of(*range)?;
         let segment = Arc::clone(segment);
-        Some(StorageJob::background("read ahead", move || segment.warm_ahead(positions)))
+        Some(StorageJob::optional("read ahead", move || segment.warm_ahead(positions)))
     }
 
     /// Loads the pages. A failure is returned by the read or search that follows.
