@@ -15,6 +15,7 @@ use millrace_cluster::sessions::{LinkId, OutgoingFrame, PeerStatus, QUEUE_BYTES}
 use millrace_replica::SendBudget;
 use millrace_types::BrokerId;
 use parking_lot::{Mutex, RwLock};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 /// The longest frame that an arbiter writes itself. A longer one would take a good part of a turn.
@@ -235,7 +236,7 @@ impl Outlet {
 }
 
 /// The first chunks, for a vectored write.
-pub(super) fn slices(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
+pub(super) fn slices(chunks: &VecDeque<Bytes>) -> SmallVec<[IoSlice<'_>; CHUNKS_PER_WRITE]> {
     chunks.iter().take(CHUNKS_PER_WRITE).map(|chunk| IoSlice::new(chunk)).collect()
 }
 
