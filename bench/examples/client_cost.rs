@@ -14,7 +14,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if verb == "produce" {
         let producer = settings.producer()?.connect().await?;
         for key in 0..records {
-            producer.send(ProducerRecord::to(Arc::clone(&topic)).key(key.to_string()).value(&[b'x'; 100][..])).await?;
+            drop(
+                producer
+                    .send(ProducerRecord::to(Arc::clone(&topic)).key(key.to_string()).value(&[b'x'; 100][..]))
+                    .await?,
+            );
         }
         return Ok(producer.close().await?);
     }

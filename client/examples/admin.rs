@@ -12,17 +12,10 @@ async fn main() -> Result<()> {
     for broker in admin.describe_cluster().await?.brokers {
         println!("broker {} at {}:{}", broker.id, broker.host, broker.port);
     }
-    let topic = NewTopic::new("example-admin", 3).config("retention.ms", "60000");
-    for (name, outcome) in admin.create_topics(&[topic], false).await? {
-        outcome?;
-        println!("created {name}");
-    }
+    admin.create_topic(NewTopic::new("example-admin", 3).config("retention.ms", "60000")).await?;
     let described = admin.wait_for_topic("example-admin", Duration::from_secs(10)).await?;
     println!("{} has {} partitions", described.name, described.partitions.len());
-    for (name, outcome) in admin.delete_topics(&["example-admin"]).await? {
-        outcome?;
-        println!("deleted {name}");
-    }
+    admin.delete_topic("example-admin").await?;
     admin.close().await;
     Ok(())
 }

@@ -1,14 +1,7 @@
-//! Copies a topic to another one in upper case. Each record is in the output exactly once, even if the program is killed
-//! and started again: `cargo run --example exactly_once -- 127.0.0.1:9092 input output [number of records]`.
-//!
-//! It polls instead of using `run`, because the transaction has to commit the offsets.
+//! Copies a topic to another one in upper case, until Ctrl-C. Each record is in the output exactly once, even if the
+//! program is killed and started again: `cargo run --example exactly_once -- 127.0.0.1:9092 input output`.
 
-use std::time::Duration;
-
-use millrace_client::{
-    Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, ProducerConfig, ProducerRecord, Result,
-    TransactionConfig, TransactionalProducer,
-};
+use millrace_client::{ConsumerRecord, ProducerRecord, Properties, Result, RunConfig};
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -16,9 +9,8 @@ async fn main() -> Result<()> {
     let bootstrap = args.next().unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let input = args.next().unwrap_or_else(|| "example".to_owned());
     let output = args.next().unwrap_or_else(|| "example-upper".to_owned());
-    let count = args.next().and_then(|count| count.parse().ok()).unwrap_or(usize::MAX);
     let upper = async |record: &ConsumerRecord| Ok(record.value_text().to_uppercase());
-    copy_all(&bootstrap, "example-copier-1", &input, &output, count, upper).await
+    copy_all(&bootstrap, "example-copier-1", &input, &output, tokio::signal::ctrl_c(), upper).await
 }
 
 /// Each instance of the program needs its own transactional `id`, which it keeps when it restarts.
@@ -27,57 +19,24 @@ pub(crate) async fn copy_all(
     id: &str,
     input: &str,
     output: &str,
-    mut left: usize,
+    stop: impl Future,
     transform: impl AsyncFn(&ConsumerRecord) -> Result<String>,
 ) -> Result<()> {
-    let mut producer =
-        TransactionalProducer::connect(ProducerConfig::new(bootstrap), TransactionConfig::new(id)).await?;
-
-    let mut config = ConsumerConfig::new(bootstrap);
-    config.group_id = Some("example-copier".to_owned());
-    config.offset_reset = OffsetReset::Earliest;
-    config.isolation = Isolation::ReadCommitted;
-    config.auto_commit = false;
-    let consumer = Consumer::connect(config).await?;
+    let settings = Properties::default()
+        .with("bootstrap.servers", bootstrap)
+        .with("group.id", "example-copier")
+        .with("auto.offset.reset", "earliest")
+        .with("transactional.id", id);
+    let (producer, transactions) = settings.transactional_producer()?;
+    let producer = producer.connect_transactional(transactions).await?;
+    let consumer = settings.consumer()?.connect().await?;
     consumer.subscribe(&[input])?;
-
-    while left > 0 {
-        let records = consumer.poll(Duration::from_secs(1)).await?;
-        if records.is_empty() {
-            continue;
+    let copying = consumer.run_transactions(producer, RunConfig::default(), stop, async |records| {
+        let mut copies = Vec::new();
+        for record in &records {
+            copies.push(ProducerRecord::from(record).topic(output).value(transform(record).await?));
         }
-        match copy(&mut producer, &consumer, &records, output, &transform).await {
-            Ok(()) => {
-                println!("committed {} records", records.len());
-                left = left.saturating_sub(records.len());
-            }
-            Err(error) if error.is_abortable() => {
-                eprintln!("{error}");
-                producer.abort().await?;
-                consumer.rewind();
-            }
-            // After any other error, a restart continues behind the last committed transaction.
-            Err(error) => return Err(error),
-        }
-    }
-    producer.close().await?;
-    consumer.close().await
-}
-
-/// Writes the results of `records` and the consumer's offsets in one transaction.
-async fn copy(
-    producer: &mut TransactionalProducer,
-    consumer: &Consumer,
-    records: &[ConsumerRecord],
-    output: &str,
-    transform: &impl AsyncFn(&ConsumerRecord) -> Result<String>,
-) -> Result<()> {
-    producer.begin()?;
-    for record in records {
-        let mut copy = ProducerRecord::to(output).value(transform(record).await?);
-        copy.key = record.key.clone();
-        producer.send(copy).await?;
-    }
-    producer.send_offsets(consumer.group_offsets()?).await?;
-    producer.commit().await
+        Ok(copies)
+    });
+    copying.await
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Mutex;
 
-use actix_web::error::ErrorServiceUnavailable;
+use actix_web::error::{ErrorBadRequest, ErrorServiceUnavailable};
 use actix_web::{App, HttpServer, get, post, web};
 use millrace_client::{ConsumerRecord, Failure, Producer, ProducerRecord, Properties, RunConfig};
 use serde::{Deserialize, Serialize};
@@ -24,9 +24,9 @@ struct Order {
 /// Responds once the order is durable.
 #[post("/orders")]
 async fn take_order(order: web::Json<Order>, producer: web::Data<Producer>) -> actix_web::Result<String> {
-    let record = ProducerRecord::to("orders").key(order.id.clone()).value(serde_json::to_vec(&*order)?);
-    let delivery = producer.send(record).await.map_err(ErrorServiceUnavailable)?;
-    Ok(format!("offset {}\n", delivery.await.map_err(ErrorServiceUnavailable)?.offset))
+    let record = ProducerRecord::to("orders").key(&order.id).json(&*order).map_err(ErrorBadRequest)?;
+    let written = producer.deliver(record).await.map_err(ErrorServiceUnavailable)?;
+    Ok(format!("offset {}\n", written.offset))
 }
 
 #[get("/bills")]
@@ -36,8 +36,7 @@ async fn list_bills(bills: Bills) -> actix_web::Result<String> {
 
 /// An order can arrive twice, for example after a crash, so billing it again must change nothing.
 pub(crate) async fn bill(record: ConsumerRecord, bills: Bills) -> Result<(), Failure> {
-    let value = record.value.unwrap_or_default();
-    let order: Order = serde_json::from_slice(&value).map_err(Failure::permanent)?;
+    let order: Order = record.json()?;
     bills.lock().map_err(|_| "a handler has panicked")?.insert(order.id, order.cents);
     Ok(())
 }
@@ -56,6 +55,7 @@ pub(crate) async fn serve<F: Future<Output = Result<(), Failure>>>(
     let producer = settings.producer()?.connect().await?;
     let consumer = settings.consumer()?.connect().await?;
     consumer.subscribe(&["orders"])?;
+    consumer.dead_letters(&producer, "orders.dead");
 
     let bills = Bills::default();
     let shared = (web::Data::new(producer.clone()), bills.clone());

@@ -9,28 +9,33 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeClusterRequest, RequestKind, ResponseKind};
+use metrics::Counter;
 use millrace_types::{Doubling, ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
 
 use crate::config::ClientConfig;
 use crate::core::Random;
-use crate::core::admin::{AdminCore, AdminEvent, AdminRequest, LookupKey, build, coordinator_of, read};
+use crate::core::admin::{AdminCore, AdminEvent, AdminRequest, LookupKey, build, coordinator_of, newer_groups, read};
 use crate::core::call::CallId;
 use crate::core::cluster::{BootstrapGoal, Target};
 use crate::core::lookup::LookupResults;
 use crate::error::{ClientError, Result};
-use crate::finding::CONNECT_TIMEOUT;
+use crate::finding::{CONNECT_TIMEOUT, MAX_WAIT};
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use crate::net::{Front, Host, seed};
 use crate::security::Secured;
+use crate::statistics::{Labels, Series};
 
 pub use crate::model::admin::{
     ClusterDescription, ConfigChange, ConfigEntry, GroupDescription, GroupListing, MemberDescription, NewTopic,
     Outcomes, Quotas, Resource, ScramCredential, TopicDescription,
 };
 
+const FAILED_CHANGES: Series = ("failed_changes_total", "Items of an admin client's changes that have failed");
+
 /// The client's state machine, and the application calls that wait for its results.
 struct AdminFront {
+    failed_changes: Counter,
     core: AdminCore,
     calls: BTreeMap<CallId, oneshot::Sender<Result<ResponseKind>>>,
     lookups: BTreeMap<LookupKey, oneshot::Sender<LookupResults>>,
@@ -124,7 +129,8 @@ impl Admin {
 
     fn start(Secured { config, security, .. }: Secured<ClientConfig>) -> Result<Self> {
         let core = AdminCore::new(config.clone(), Random::new(seed()))?;
-        let front = AdminFront { core, calls: BTreeMap::new(), lookups: BTreeMap::new() };
+        let failed_changes = Labels::new(&config.client_id, None).counter(FAILED_CHANGES);
+        let front = AdminFront { failed_changes, core, calls: BTreeMap::new(), lookups: BTreeMap::new() };
         let connect_timeout = CONNECT_TIMEOUT.min(config.api_timeout);
         let own_mechanism = security.sasl().and_then(|sasl| sasl.mechanism().scram());
         Ok(Self {
@@ -135,12 +141,30 @@ impl Admin {
         })
     }
 
+    /// Creates a topic.
+    ///
+    /// # Errors
+    /// The broker has refused it, or has not responded in time. If the topic exists, the error's
+    /// [`code`](ClientError::code) is `TopicAlreadyExists`.
+    pub async fn create_topic(&self, topic: NewTopic) -> Result<()> {
+        only(read::topics(self.call(Target::Any, AdminRequest::CreateTopics(&[topic], false)).await?)?)
+    }
+
+    /// Deletes a topic.
+    ///
+    /// # Errors
+    /// The topic does not exist, or the broker has refused the request or has not responded in time.
+    pub async fn delete_topic(&self, topic: &str) -> Result<()> {
+        only(read::topics(self.call(Target::Any, AdminRequest::DeleteTopics(&[topic])).await?)?)
+    }
+
     /// Creates topics. With `validate_only`, the broker checks the request and changes nothing.
     ///
     /// # Errors
     /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn create_topics(&self, topics: &[NewTopic], validate_only: bool) -> Result<Outcomes<String, ()>> {
-        read::topics(self.call(Target::Any, AdminRequest::CreateTopics(topics, validate_only)).await?)
+        let response = self.call(Target::Any, AdminRequest::CreateTopics(topics, validate_only)).await?;
+        Ok(self.reported(read::topics(response)?))
     }
 
     /// Deletes topics.
@@ -148,7 +172,7 @@ impl Admin {
     /// # Errors
     /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn delete_topics(&self, topics: &[&str]) -> Result<Outcomes<String, ()>> {
-        read::topics(self.call(Target::Any, AdminRequest::DeleteTopics(topics)).await?)
+        Ok(self.reported(read::topics(self.call(Target::Any, AdminRequest::DeleteTopics(topics)).await?)?))
     }
 
     /// Returns all topics, sorted by name.
@@ -173,7 +197,8 @@ impl Admin {
     /// # Errors
     /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn create_partitions(&self, topics: &[(&str, i32)], validate_only: bool) -> Result<Outcomes<String, ()>> {
-        read::topics(self.call(Target::Any, AdminRequest::CreatePartitions(topics, validate_only)).await?)
+        let response = self.call(Target::Any, AdminRequest::CreatePartitions(topics, validate_only)).await?;
+        Ok(self.reported(read::topics(response)?))
     }
 
     /// In each partition, deletes the records below the given offset. The offset -1 deletes all records. Returns the
@@ -186,7 +211,8 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<Outcomes<TopicPartition, Offset>> {
         let told = self.lookup(|core, now| core.delete_records(now, offsets)).await?;
-        Ok(told.into_iter().map(|(partition, told)| (partition, told.map(|found| found.offset))).collect())
+        Ok(self
+            .reported(told.into_iter().map(|(partition, told)| (partition, told.map(|found| found.offset))).collect()))
     }
 
     /// Returns the id and the brokers of the cluster.
@@ -249,7 +275,7 @@ impl Admin {
             let resources: Vec<Resource> = changes.into_iter().map(|(resource, _)| resource).collect();
             outcomes.extend(read::altered(&resources, response)?);
         }
-        Ok(outcomes)
+        Ok(self.reported(outcomes))
     }
 
     /// Returns the groups of all brokers, sorted by id.
@@ -280,19 +306,31 @@ impl Admin {
         Ok(groups)
     }
 
-    /// Describes these groups.
+    /// Describes these groups, of any protocol. A group that does not exist is `Dead`.
     ///
     /// # Errors
     /// Never fails as a whole. All errors, including an unreachable cluster, are returned per group in the outcomes.
     pub async fn describe_groups(&self, groups: &[&str]) -> Result<Outcomes<String, GroupDescription>> {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
-            let response = self.call(coordinator_of(group), AdminRequest::DescribeGroup(group)).await;
-            let coordinator = self.host.peek(|front, _| front.core.coordinator(group)).unwrap_or(-1);
-            let outcome = response.and_then(|response| read::group(response, coordinator));
+            let outcome = self.describe_group(group).await;
             outcomes.push(((*group).to_owned(), outcome.map_err(|error| error.on_group(group))));
         }
         Ok(outcomes)
+    }
+
+    async fn describe_group(&self, group: &str) -> Result<GroupDescription> {
+        let response = self.call(coordinator_of(group), AdminRequest::DescribeGroup(group)).await?;
+        let coordinator = self.host.peek(|front, _| front.core.coordinator(group)).unwrap_or(-1);
+        let classic = read::group(response, coordinator)?;
+        if classic.state == "Dead" {
+            for request in newer_groups::describe(group) {
+                if let Some(newer) = newer_groups::described(self.send(coordinator_of(group), request).await)? {
+                    return Ok(GroupDescription { coordinator, ..newer });
+                }
+            }
+        }
+        Ok(classic)
     }
 
     /// Describes a streams group (KIP-1071). Returns `None` if there is no such group, or the cluster is too old for
@@ -318,16 +356,21 @@ impl Admin {
                 response.and_then(read::deleted_group).map_err(|error| error.on_group(group)),
             ));
         }
-        Ok(outcomes)
+        Ok(self.reported(outcomes))
     }
 
-    /// Returns the committed offsets of a group.
+    /// Returns the committed offsets of a group, or the start offsets of a share group.
     ///
     /// # Errors
     /// The coordinator has refused the request, or has not responded in time.
     pub async fn group_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>> {
         let response = self.call(coordinator_of(group), AdminRequest::GroupOffsets(group)).await?;
-        read::committed(response).map_err(|error| error.on_group(group))
+        let committed = read::committed(response).map_err(|error| error.on_group(group))?;
+        if !committed.is_empty() {
+            return Ok(committed);
+        }
+        let response = self.send(coordinator_of(group), newer_groups::share_offsets(group)).await;
+        newer_groups::start_offsets(response).map_err(|error| error.on_group(group))
     }
 
     /// Overwrites the committed offsets of a group. The group must have no members.
@@ -359,7 +402,7 @@ impl Admin {
     async fn change_offsets(&self, group: &str, request: AdminRequest<'_>) -> Result<Outcomes<TopicPartition, ()>> {
         let name = |error: ClientError| error.on_group(group);
         let outcomes = read::partitions(self.call(coordinator_of(group), request).await?).map_err(name)?;
-        Ok(outcomes.into_iter().map(|(partition, outcome)| (partition, outcome.map_err(name))).collect())
+        Ok(self.reported(outcomes.into_iter().map(|(partition, outcome)| (partition, outcome.map_err(name))).collect()))
     }
 
     /// Looks up one offset per partition. `specs` says which offset, for example the earliest or the latest.
@@ -388,7 +431,7 @@ impl Admin {
     /// # Errors
     /// After `timeout`, the topic does not exist or a partition has no leader.
     pub async fn wait_for_topic(&self, topic: &str, timeout: Duration) -> Result<TopicDescription> {
-        let end = tokio::time::Instant::now() + timeout;
+        let end = tokio::time::Instant::now() + timeout.min(MAX_WAIT);
         let pauses = Doubling { first: Duration::from_millis(10), longest: Duration::from_millis(500) };
         let mut pause = pauses.first;
         loop {
@@ -414,6 +457,17 @@ impl Admin {
     pub async fn close(self) {
         self.host.with(|front, now| front.core.close(now));
         self.host.shut();
+    }
+
+    /// Logs and counts the failed items of a change. The compiler does not warn a caller that ignores them.
+    fn reported<K: std::fmt::Debug, T>(&self, outcomes: Outcomes<K, T>) -> Outcomes<K, T> {
+        let mut failed = outcomes.iter().filter_map(|(item, outcome)| Some((item, outcome.as_ref().err()?)));
+        if let Some((item, error)) = failed.next() {
+            let items = 1 + failed.count() as u64;
+            tracing::warn!(items, first = ?item, %error, "items of a change have failed");
+            self.host.peek(|front, _| front.failed_changes.increment(items));
+        }
+        outcomes
     }
 
     /// Fetches the list of brokers and returns their ids. Also caches their addresses, so that later requests can
@@ -472,4 +526,9 @@ impl Admin {
         });
         receive.await.map_err(|_| ClientError::Closed)
     }
+}
+
+/// Returns the outcome of a request for one topic.
+fn only(mut outcomes: Outcomes<String, ()>) -> Result<()> {
+    outcomes.pop().ok_or_else(|| ClientError::protocol("response", "the topic is missing"))?.1
 }

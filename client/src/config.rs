@@ -31,6 +31,12 @@ pub(crate) const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// The time limit of closing a consumer, unless its `api_timeout` is shorter.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The time limit of closing after a run. With the drain and the last request, a stop then fits Kubernetes' 30 s.
+pub(crate) const CLOSE_AFTER_RUN: Duration = Duration::from_secs(15);
+
+/// The default of `request.timeout.ms`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Settings that all clients share.
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
@@ -77,7 +83,7 @@ impl ClientConfig {
         Self {
             bootstrap: bootstrap.split(',').map(address).filter(|a| !a.is_empty()).map(str::to_owned).collect(),
             client_id: "millrace-client".to_owned(),
-            request_timeout: Duration::from_secs(30),
+            request_timeout: REQUEST_TIMEOUT,
             silence_timeout: Duration::from_millis(500),
             api_timeout: Duration::from_secs(60),
             connect_timeout: Duration::from_secs(10),
@@ -211,6 +217,16 @@ impl ProducerConfig {
         let is_unconfirmed = self.acks == Acks::None && self.max_request_size == MAX_REQUEST_SIZE;
         let limit = if is_unconfirmed { 1 << 20 } else { self.max_request_size };
         limit.min(self.buffer_memory)
+    }
+
+    /// Returns these settings with a default `request_timeout` shortened to fit `delivery_timeout`.
+    pub(crate) fn fitted(&self) -> Self {
+        let mut config = self.clone();
+        let left = self.delivery_timeout.saturating_sub(self.linger);
+        if self.client.request_timeout == REQUEST_TIMEOUT && !left.is_zero() {
+            config.client.request_timeout = REQUEST_TIMEOUT.min(left);
+        }
+        config
     }
 
     /// The default settings. `bootstrap` is a comma-separated list of addresses.
@@ -347,7 +363,8 @@ pub struct ConsumerConfig {
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,
-    /// `allow.auto.create.topics`: whether the consumer's metadata requests may create missing topics.
+    /// `allow.auto.create.topics`: whether the consumer's metadata requests may create missing topics. A topic that
+    /// is deleted after the consumer has seen it is not created again.
     pub allow_auto_create_topics: bool,
 }
 

@@ -1,8 +1,10 @@
 //! The consumer on tokio.
 
+mod batches;
 mod closing;
 mod commits;
 mod front;
+mod last_attempt;
 mod latest;
 mod listener;
 mod partitions;
@@ -26,6 +28,7 @@ pub use self::latest::{KeyUpdate, LatestValues};
 pub use self::listener::RebalanceListener;
 pub use self::partitions::PartitionRecords;
 pub use self::received::{Receipt, Received};
+use crate::argument::Topics;
 use crate::config::ConsumerConfig;
 use crate::core::Machine;
 use crate::core::consumer::ConsumerCore;
@@ -34,6 +37,7 @@ use crate::error::{ClientError, Result};
 use crate::finding::MAX_WAIT;
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
 use crate::net::Host;
+use crate::run::interrupt;
 use crate::security::Secured;
 
 type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
@@ -42,7 +46,7 @@ type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 ///
 /// | method | a record counts as processed |
 /// | --- | --- |
-/// | [`run`](Self::run), which suits most programs | when its handler has returned `Ok` |
+/// | [`run`](Self::run), which suits most programs, [`run_batches`](Self::run_batches), [`run_transactions`](Self::run_transactions) | when its handler has returned `Ok` |
 /// | [`recv`](Self::recv), [`records`](Self::records), [`partitions`](Self::partitions) | when it is marked as [done](Received::done), in any order |
 /// | [`poll`](Self::poll), [`stream`](Self::stream) | when the application asks for further records |
 ///
@@ -108,7 +112,7 @@ impl Consumer {
 
     fn start(core: ConsumerCore, Secured { config, security, .. }: &Secured<ConsumerConfig>) -> Result<Self> {
         let changed = Arc::new(Notify::new());
-        let front = ConsumerFront::new(core, &config.client, Arc::clone(&changed));
+        let front = ConsumerFront::new(core, config, Arc::clone(&changed));
         let consumer = Self {
             host: Host::start(front, &config.client, security)?,
             _owner: None,
@@ -131,15 +135,19 @@ impl Consumer {
     ///
     /// # Errors
     /// The consumer has no group id, or partitions were assigned with [`Consumer::assign`].
-    pub fn subscribe(&self, topics: &[&str]) -> Result<()> {
-        self.host.with(|front, now| front.select(|core| core.subscribe(now, topics)))
+    pub fn subscribe<Via>(&self, topics: &(impl Topics<Via> + ?Sized)) -> Result<()> {
+        self.host.with(|front, now| front.select(|core| core.subscribe(now, &topics.topic_names())))
     }
 
     /// Subscribes to these topics like [`Consumer::subscribe`], with a listener for changes of the assignment.
     ///
     /// # Errors
     /// The same errors as [`Consumer::subscribe`].
-    pub fn subscribe_with(&self, topics: &[&str], listener: Arc<dyn RebalanceListener>) -> Result<()> {
+    pub fn subscribe_with<Via>(
+        &self,
+        topics: &(impl Topics<Via> + ?Sized),
+        listener: Arc<dyn RebalanceListener>,
+    ) -> Result<()> {
         *self.listener.lock().unwrap_or_else(PoisonError::into_inner) = Some(listener);
         self.subscribe(topics)
     }
@@ -215,6 +223,7 @@ impl Consumer {
     /// # Errors
     /// The partition is not assigned to this consumer.
     pub fn seek(&self, partition: &TopicPartition, offset: Offset) -> Result<()> {
+        interrupt();
         self.host.with(|front, _| front.core.seek(partition, offset))
     }
 
@@ -223,6 +232,7 @@ impl Consumer {
     /// # Errors
     /// The partition is not assigned to this consumer.
     pub fn seek_to(&self, partition: &TopicPartition, spec: OffsetSpec) -> Result<()> {
+        interrupt();
         self.host.with(|front, _| front.core.seek_to(partition, spec))
     }
 
@@ -232,6 +242,7 @@ impl Consumer {
     /// # Errors
     /// A partition is not assigned to this consumer.
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
+        interrupt();
         self.host.with(|front, _| partitions.iter().try_for_each(|partition| front.core.pause(partition, true)))
     }
 
@@ -299,7 +310,7 @@ impl Consumer {
         found.into_iter().map(|(partition, found)| Ok((partition, found?))).collect()
     }
 
-    /// Returns the high watermarks of the assigned partitions, as of the last fetches.
+    /// Returns the high watermarks of the assigned partitions, as of the last fetches or lookups.
     #[must_use]
     pub fn high_watermarks(&self) -> BTreeMap<TopicPartition, Offset> {
         self.host.peek(|front, _| front.core.high_watermarks())

@@ -295,6 +295,12 @@ pub enum ClientError {
         /// The last failure in words.
         reason: Arc<str>,
     },
+    /// A value cannot be written or read as JSON.
+    #[error("JSON: {reason}")]
+    Json {
+        /// The error of serde.
+        reason: Arc<str>,
+    },
 }
 
 impl ClientError {
@@ -326,6 +332,7 @@ impl ClientError {
             | Self::RevisionGone { .. }
             | Self::Unfinished { .. }
             | Self::HandlerFailed { .. }
+            | Self::Json { .. }
             | Self::Closed => false,
         }
     }

@@ -12,24 +12,24 @@
 //! This program writes a record to the topic `greetings` and reads it. It needs a broker on port 9092 of this machine.
 //!
 //! ```
-//! use millrace_client::{Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig, ProducerRecord};
+//! use millrace_client::{ProducerRecord, Properties};
 //!
 //! #[tokio::main]
 //! async fn main() -> millrace_client::Result<()> {
 //!     let address = "127.0.0.1:9092";
 //!     # let broker = millrace_fake::Server::start();
 //!     # let address = &broker.bootstrap();
+//!     let settings = Properties::default()
+//!         .with("bootstrap.servers", address)
+//!         .with("group.id", "readers")
+//!         // A new group starts at the end of a topic by default, and would miss the record.
+//!         .with("auto.offset.reset", "earliest");
 //!
-//!     let producer = Producer::connect(ProducerConfig::new(address)).await?;
-//!     let delivery = producer.send(ProducerRecord::to("greetings").key("en").value("hello")).await?;
-//!     println!("written at offset {}", delivery.await?.offset);
-//!     producer.close().await?;
+//!     let producer = settings.producer()?.connect().await?;
+//!     let written = producer.deliver(ProducerRecord::to("greetings").key("en").value("hello")).await?;
+//!     println!("written at offset {}", written.offset);
 //!
-//!     let mut config = ConsumerConfig::new(address);
-//!     config.group_id = Some("readers".to_owned());
-//!     // A new group starts at the end of a topic by default, and would miss this record.
-//!     config.offset_reset = OffsetReset::Earliest;
-//!     let consumer = Consumer::connect(config).await?;
+//!     let consumer = settings.consumer()?.connect().await?;
 //!     consumer.subscribe(&["greetings"])?;
 //!     # let closer = &consumer.clone();
 //!     // A record is committed after its handler returns `Ok`. After an error, the handler is called again.
@@ -42,32 +42,26 @@
 //! }
 //! ```
 //!
-//! # The three clients
+//! # The ten things that most programs need
 //!
-//! - [`Producer`] sends records in batches. [`Producer::send`] returns a [`Delivery`]: await it to get the offset, or
-//!   drop it. The producer is idempotent by default, so a retry does not write a record twice.
-//! - [`Consumer`] calls a handler for each record: [`Consumer::run`] keeps the order, retries and commits. After
-//!   [`Consumer::subscribe`], the members of a group share the partitions of the topics. With [`Consumer::assign`], the
-//!   application chooses the partitions.
-//! - [`Admin`] manages topics, configuration, groups and their offsets, and also users, ACLs and quotas.
+//! | item | use |
+//! | --- | --- |
+//! | [`Properties`] | Configures any client under Kafka's keys, with TLS and a login, and connects it. |
+//! | [`Producer`] | Writes records in batches, with retries and without duplicates. |
+//! | [`ProducerRecord`] | A record to write, also from JSON or from a consumed record. |
+//! | [`Consumer`] | Calls a handler for each record or batch, keeps the order, retries, and commits. |
+//! | [`ConsumerRecord`] | A record that was read, with its text, JSON and headers. |
+//! | [`RunConfig`] | The concurrency, order, attempts and time limits of the handlers. |
+//! | [`Failure`] | A handler's error, which is tried again unless it is permanent. |
+//! | [`TransactionalProducer`] | Writes in transactions, as for [`Consumer::run_transactions`]. |
+//! | [`Admin`] | Manages topics, settings, groups, offsets, users, ACLs and quotas. |
+//! | [`ClientError`] | Every error of the crate. |
 //!
-//! The module [`security`] adds TLS and a login to any of them, and [`Properties`] configures them from text under
-//! Kafka's names. `GUIDE.md` in the crate begins with a whole service, and has a table for users of rdkafka.
+//! `GUIDE.md` in the crate has a short program for each task, and a table for users of rdkafka.
 //!
-//! # Transactions, new groups and compacted topics
-//!
-//! - [`TransactionalProducer`] writes records and a consumer's offsets in one transaction, so that a pipeline processes
-//!   each record exactly once.
-//! - [`Consumer::connect_with`] selects the [`GroupProtocol`] of KIP-848, which also has
-//!   [`Consumer::subscribe_pattern`].
-//! - [`ShareConsumer`] is a member of a share group (KIP-932). It uses topics as queues, and accepts, releases or
-//!   rejects single records.
-//! - [`LatestValues`] reads a compacted topic as a table: the latest value of each key, and then every change.
-//!
-//! # Conditional appends, keys and locks
-//!
-//! With Millrace as the broker, [`ProducerRecord::expect_offset`] appends a record only if no other came between. The
-//! module [`kv`] has a key-value store, locks and leader election.
+//! The module [`types`] has all other names that can be imported from this root, such as [`types::ShareConsumer`] for
+//! queues and [`types::LatestValues`] for compacted topics. With Millrace as the broker, [`kv`] has a key-value store,
+//! locks and leader election.
 //!
 //! # Errors
 //!
@@ -85,7 +79,8 @@
 //!
 //! # Features
 //!
-//! `tls`, `gzip`, `snappy`, `lz4` and `zstd` are on by default. `tls` and `zstd` need a C compiler.
+//! `tls`, `gzip`, `snappy`, `lz4` and `zstd` are on by default. `tls` and `zstd` need a C compiler. `json` adds
+//! `ProducerRecord::json` and `ConsumerRecord::json`.
 //!
 //! # Other runtimes
 //!
@@ -95,6 +90,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+mod argument;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
 pub mod certificates;
@@ -122,28 +118,44 @@ pub mod security;
 mod settings;
 mod share;
 mod statistics;
+mod watchdog;
 mod wire;
 
-pub use admin::Admin;
-pub use futures_util::future::BoxFuture;
-pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId};
-pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
+/// The further types that the root of this crate exports: `millrace_client::Delivery` is `types::Delivery`.
+pub mod types {
+    pub use futures_util::future::BoxFuture;
+    pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId};
+    pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
 
-pub use config::{AcknowledgementMode, GroupProtocol, Order, Partitioner, RunConfig, ShareConfig, TransactionConfig};
-pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
-pub use consumer::{
-    Consumer, KeyUpdate, LatestValues, PartitionRecords, PositionReset, RebalanceListener, Receipt, Received,
-};
-pub use error::{ClientError, OtherProtocol, Result, SecurityProblem};
-pub use model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
-pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
-pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};
-#[cfg(feature = "tls")]
-pub use net::explain_tls_error;
-pub use producer::{Delivery, Producer, TransactionalProducer};
+    pub use crate::argument::{IntoBytes, IntoName, Topics};
+    pub use crate::config::{AcknowledgementMode, GroupProtocol, Order, Partitioner, ShareConfig, TransactionConfig};
+    pub use crate::config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
+    pub use crate::consumer::{KeyUpdate, LatestValues, PartitionRecords, PositionReset};
+    pub use crate::consumer::{RebalanceListener, Receipt, Received};
+    pub use crate::error::{OtherProtocol, Result, SecurityProblem};
+    pub use crate::model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
+    pub use crate::model::{Broker, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
+    pub use crate::model::{GroupOffsets, RecordMetadata, TopicPartition};
+    #[cfg(feature = "tls")]
+    pub use crate::net::explain_tls_error;
+    pub use crate::producer::Delivery;
+    pub use crate::record::Codec;
+    pub use crate::run::attempt;
+    pub use crate::security::{Sasl, Secured, Security, Tls};
+    pub use crate::share::{Job, ShareConsumer};
+    pub use crate::wire::FrameReader;
+}
+
+#[doc(inline)]
+pub use admin::Admin;
+#[doc(inline)]
+pub use config::RunConfig;
+pub use consumer::Consumer;
+pub use error::ClientError;
+pub use model::{ConsumerRecord, ProducerRecord};
+pub use producer::{Producer, TransactionalProducer};
+#[doc(inline)]
 pub use properties::Properties;
-pub use record::Codec;
 pub use run::Failure;
-pub use security::{Sasl, Secured, Security, Tls};
-pub use share::{Job, ShareConsumer};
-pub use wire::FrameReader;
+#[doc(no_inline)]
+pub use types::*;

@@ -2,6 +2,8 @@
 
 pub(crate) mod admin;
 pub(crate) mod conditions;
+#[cfg(feature = "json")]
+mod json;
 pub(crate) mod share;
 
 use std::borrow::Cow;
@@ -11,6 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
+
+use crate::argument::{IntoBytes, IntoName};
 
 /// A partition of a topic, by the topic's name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,8 +28,8 @@ pub struct TopicPartition {
 impl TopicPartition {
     /// The partition `partition` of `topic`.
     #[must_use]
-    pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
-        Self { topic: topic.into(), partition }
+    pub fn new<Via>(topic: impl IntoName<Via>, partition: i32) -> Self {
+        Self { topic: topic.into_name(), partition }
     }
 }
 
@@ -64,8 +68,15 @@ pub struct ProducerRecord {
 impl ProducerRecord {
     /// Creates an empty record for `topic`.
     #[must_use]
-    pub fn to(topic: impl Into<Arc<str>>) -> Self {
-        Self { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() }
+    pub fn to<Via>(topic: impl IntoName<Via>) -> Self {
+        Self { topic: topic.into_name(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() }
+    }
+
+    /// Sets the topic, as for a copy of a consumed record.
+    #[must_use]
+    pub fn topic<Via>(mut self, topic: impl IntoName<Via>) -> Self {
+        self.topic = topic.into_name();
+        self
     }
 
     /// Sets the partition.
@@ -75,17 +86,17 @@ impl ProducerRecord {
         self
     }
 
-    /// Sets the key.
+    /// Sets the key. It takes text or bytes, owned or [by reference](IntoBytes).
     #[must_use]
-    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
-        self.key = Some(key.into());
+    pub fn key<Via>(mut self, key: impl IntoBytes<Via>) -> Self {
+        self.key = Some(key.into_field());
         self
     }
 
     /// Sets the value.
     #[must_use]
-    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
-        self.value = Some(value.into());
+    pub fn value<Via>(mut self, value: impl IntoBytes<Via>) -> Self {
+        self.value = Some(value.into_field());
         self
     }
 
@@ -98,9 +109,32 @@ impl ProducerRecord {
 
     /// Adds a header.
     #[must_use]
-    pub fn header(mut self, key: impl Into<Arc<str>>, value: impl Into<Bytes>) -> Self {
-        self.headers.push(Header { key: key.into(), value: Some(value.into()) });
+    pub fn header<KeyVia, ValueVia>(mut self, key: impl IntoName<KeyVia>, value: impl IntoBytes<ValueVia>) -> Self {
+        self.headers.push(Header { key: key.into_name(), value: Some(value.into_field()) });
         self
+    }
+}
+
+/// A copy for the same topic, with the key, value, headers and timestamp. [`ProducerRecord::topic`] sets another topic.
+impl From<ConsumerRecord> for ProducerRecord {
+    fn from(record: ConsumerRecord) -> Self {
+        let ConsumerRecord { topic, timestamp, key, value, headers, .. } = record;
+        Self { topic, partition: None, timestamp: (timestamp >= 0).then_some(timestamp), key, value, headers }
+    }
+}
+
+impl From<&ConsumerRecord> for ProducerRecord {
+    fn from(record: &ConsumerRecord) -> Self {
+        Self::from(record.clone())
+    }
+}
+
+/// The record as a consumer would get it at offset 0, for the test of a handler.
+impl From<ProducerRecord> for ConsumerRecord {
+    fn from(record: ProducerRecord) -> Self {
+        let ProducerRecord { topic, partition, timestamp, key, value, headers } = record;
+        let partition = partition.unwrap_or(0);
+        Self { topic, partition, offset: 0, leader_epoch: -1, timestamp: timestamp.unwrap_or(0), key, value, headers }
     }
 }
 
@@ -149,6 +183,18 @@ impl ConsumerRecord {
     #[must_use]
     pub fn key_text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.key.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the value of the last header with this name.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().rfind(|header| *header.key == *name)?.value.as_deref()
+    }
+
+    /// Returns the value of the last header with this name, if it is UTF-8.
+    #[must_use]
+    pub fn header_text(&self, name: &str) -> Option<&str> {
+        str::from_utf8(self.header(name)?).ok()
     }
 }
 

@@ -44,16 +44,30 @@ use crate::wire::FrameReader;
 /// queue is treated as an error and closes the connection.
 const WRITE_QUEUE: usize = 256;
 
+/// The time between two calls of [`Front::watch`].
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A client state machine, together with the code that delivers its events to the application.
 pub(crate) trait Front: Send + 'static {
     /// The type of the client state machine.
     type Machine: Machine + Send + 'static;
+
+    /// Whether the client works without a caller that waits, and so needs [`Self::watch`].
+    const IS_WATCHED: bool = false;
 
     /// Returns the state machine.
     fn machine(&mut self) -> &mut Self::Machine;
 
     /// Delivers one event.
     fn deliver(&mut self, event: <Self::Machine as Machine>::Event);
+
+    /// Reports what holds the client up, before the state machine advances.
+    fn watch(&mut self, _now: Now) {}
+
+    /// Fails all work, since the runtime has ended and nothing would ever complete it.
+    fn lose_runtime(&mut self, now: Now) {
+        self.machine().cluster().stop(now.instant);
+    }
 
     /// Runs after the state machine has advanced, and all its events are delivered.
     fn advanced(&mut self, _now: Now, _runtime: &Handle) {}
@@ -64,6 +78,7 @@ struct Inner<F> {
     front: F,
     connections: BTreeMap<ConnectionId, Link>,
     deadline: Instant,
+    next_watch: Instant,
     /// The last reading of both clocks.
     read: Now,
     closed: bool,
@@ -159,7 +174,8 @@ impl<F: Front> Host<F> {
         let connections = BTreeMap::new();
         let deadline = Instant::NEVER;
         let read = clock.now();
-        let inner = Inner { front, connections, deadline, read, closed: false, tls, sasl };
+        let next_watch = if F::IS_WATCHED { read.instant.after(WATCH_INTERVAL) } else { Instant::NEVER };
+        let inner = Inner { front, connections, deadline, next_watch, read, closed: false, tls, sasl };
         let host = Arc::new(Self {
             inner: Mutex::new(inner),
             clock,
@@ -246,6 +262,10 @@ impl<F: Front> Host<F> {
     }
 
     fn carry_out(self: &Arc<Self>, inner: &mut Inner<F>, now: Now) {
+        if inner.next_watch <= now.instant {
+            inner.next_watch = now.instant.after(WATCH_INTERVAL);
+            inner.front.watch(now);
+        }
         loop {
             inner.front.machine().advance(now);
             let mut failed = Vec::new();
@@ -286,7 +306,7 @@ impl<F: Front> Host<F> {
             login::spawn_task(Arc::<Self>::downgrade(self), task, sasl.clone(), self.connect_timeout);
         }
         inner.front.advanced(now, &self.runtime);
-        let deadline = inner.front.machine().deadline(now);
+        let deadline = inner.front.machine().deadline(now).min(inner.next_watch);
         // Only an earlier deadline has to wake the timer. If the deadline has moved later, the timer fires early, finds
         // nothing due and sleeps again.
         if deadline < inner.deadline {
@@ -350,6 +370,12 @@ impl<F: Front> DynClient for Host<F> {
 
     fn task_done(self: Arc<Self>, report: Report) {
         self.with(|front, now| report(front.machine().cluster(), now.instant));
+    }
+
+    fn lose_runtime(self: Arc<Self>) {
+        if !self.lock().closed {
+            self.with(F::lose_runtime);
+        }
     }
 
     fn tick(self: Arc<Self>) -> Option<tokio::time::Instant> {

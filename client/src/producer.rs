@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metrics::Histogram;
 use millrace_types::Now;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -18,18 +19,21 @@ pub use self::transactional::TransactionalProducer;
 use crate::config::ProducerConfig;
 use crate::core::producer::{BatchId, Counts, ProducerCore, ProducerEvent};
 use crate::error::{ClientError, Result};
-use crate::model::{PartitionDescription, ProducerRecord};
+use crate::model::{PartitionDescription, ProducerRecord, RecordMetadata};
 use crate::net::{Front, Host};
 use crate::security::Secured;
-use crate::statistics::{Level, Total};
+use crate::statistics::{Labels, Level, Series, Total};
+use crate::watchdog::Watchdog;
 
 /// The counters, in the order of the fields of [`Counts`].
-const TOTALS: [&str; 4] = [
-    "millrace_client_produced_records_total",
-    "millrace_client_produced_bytes_total",
-    "millrace_client_failed_records_total",
-    "millrace_client_retried_batches_total",
+const TOTALS: [Series; 4] = [
+    ("produced_records_total", "Records that a broker has acknowledged"),
+    ("produced_bytes_total", "Bytes of the batches that a broker has acknowledged"),
+    ("failed_records_total", "Records that were refused, or have timed out"),
+    ("retried_batches_total", "Batches that were sent again"),
 ];
+const BUFFERED: Series = ("buffered_bytes", "Bytes of the records that wait for their acknowledgement");
+const DELIVERY: Series = ("delivery_seconds", "Time from the first record of a batch to its outcome");
 
 /// The client's state machine, and the application calls that wait for its results.
 struct ProducerFront {
@@ -38,12 +42,18 @@ struct ProducerFront {
     unseen: Arc<UnobservedFailure>,
     totals: [Total; 4],
     buffered: Level,
+    delivery: Histogram,
+    watchdog: Watchdog,
+    /// The number of calls that wait for the metadata of each topic, or for room in the buffer.
+    awaited: BTreeMap<Arc<str>, usize>,
     flushes: BTreeMap<u64, oneshot::Sender<()>>,
     changed: Arc<Notify>,
 }
 
 impl Front for ProducerFront {
     type Machine = ProducerCore;
+
+    const IS_WATCHED: bool = true;
 
     fn machine(&mut self) -> &mut ProducerCore {
         &mut self.core
@@ -60,6 +70,7 @@ impl Front for ProducerFront {
                     } else {
                         BatchOutcome::Parts(Arc::from(parts))
                     };
+                    self.delivery.record(waiting.created.elapsed());
                     waiting.set(outcome);
                 }
             }
@@ -70,6 +81,17 @@ impl Front for ProducerFront {
             }
             ProducerEvent::Changed => self.changed.notify_waiters(),
         }
+    }
+
+    fn watch(&mut self, now: Now) {
+        self.unseen.report();
+        let trouble = self.core.trouble(now.instant, self.awaited.keys().cloned().collect());
+        self.watchdog.observe(now.instant, trouble);
+    }
+
+    fn lose_runtime(&mut self, now: Now) {
+        let reason = "the tokio runtime in which the producer was created has ended";
+        self.core.close_with(now, &ClientError::State { reason });
     }
 
     fn advanced(&mut self, _: Now, _: &Handle) {
@@ -83,9 +105,26 @@ impl Front for ProducerFront {
 impl Drop for ProducerFront {
     fn drop(&mut self) {
         self.batches.values().for_each(|outcome| outcome.set(BatchOutcome::Whole(Err(ClientError::Closed))));
-        if let Err(error) = self.unseen.take() {
-            tracing::warn!(%error, "a producer was dropped without a flush, and records have failed unseen");
-        }
+        self.unseen.report();
+    }
+}
+
+/// Tells the watchdog of a call that waits, for as long as it exists.
+struct Awaiting<'a>(&'a Host<ProducerFront>, Arc<str>);
+
+impl<'a> Awaiting<'a> {
+    fn new(host: &'a Host<ProducerFront>, topic: &Arc<str>) -> Self {
+        host.peek(|front, _| *front.awaited.entry(Arc::clone(topic)).or_default() += 1);
+        Self(host, Arc::clone(topic))
+    }
+}
+
+impl Drop for Awaiting<'_> {
+    fn drop(&mut self) {
+        self.0.peek(|front, _| match front.awaited.get_mut(&self.1) {
+            Some(calls @ 2..) => *calls -= 1,
+            _ => drop(front.awaited.remove(&self.1)),
+        });
     }
 }
 
@@ -144,20 +183,35 @@ impl Producer {
     ) -> Result<Self> {
         let changed = Arc::new(Notify::new());
         let id = &config.client.client_id;
+        let labels = Labels::new(id, None);
         let front = ProducerFront {
             core: core.with_partitioner(partitioner.clone()),
             batches: BTreeMap::new(),
             unseen: Arc::default(),
-            totals: TOTALS.map(|name| Total::new(name, id)),
-            buffered: Level::new("millrace_client_buffered_bytes", id),
+            totals: TOTALS.map(|name| labels.total(name)),
+            buffered: labels.level(BUFFERED),
+            delivery: labels.histogram(DELIVERY),
+            watchdog: Watchdog::new(format!("producer {id}"), &labels),
+            awaited: BTreeMap::new(),
             flushes: BTreeMap::new(),
             changed: Arc::clone(&changed),
         };
         Ok(Self { host: Host::start(front, &config.client, security)?, changed, max_block: config.max_block })
     }
 
-    /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known
-    /// yet or the buffer is full.
+    /// Sends `record`, and waits until the broker has acknowledged it. Concurrent calls share their batches, but a loop
+    /// of them waits for each record in turn: use [`Producer::send`] there.
+    ///
+    /// A call that is cancelled may still write its record.
+    ///
+    /// # Errors
+    /// The errors of [`Producer::send`], or the record was refused or has timed out.
+    pub async fn deliver(&self, record: ProducerRecord) -> Result<RecordMetadata> {
+        self.send(record).await?.await
+    }
+
+    /// Adds `record` to the buffer, and returns a future for its outcome. **The record is not delivered yet**: await that
+    /// future too, or call [`Producer::deliver`]. Waits if the topic's metadata is not known yet or the buffer is full.
     ///
     /// Cancel-safe: a call that has not returned has added no record.
     ///
@@ -184,6 +238,7 @@ impl Producer {
             Ok(None) | Err(ClientError::BufferFull) => {}
             Err(error) => return Err(error),
         }
+        let _awaiting = records.first().map(|record| Awaiting::new(&self.host, &record.topic));
         let what = |cause| ClientError::timeout("waiting for the topic's metadata or for space in the buffer", cause);
         let waited = tokio::time::timeout(self.max_block, self.append_when_possible(records)).await;
         waited.unwrap_or_else(|_| {
@@ -273,6 +328,7 @@ impl Producer {
     /// topic.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<PartitionDescription>> {
         let topic: Arc<str> = Arc::from(topic);
+        let _awaiting = Awaiting::new(&self.host, &topic);
         let known = tokio::time::timeout(self.max_block, self.partitions_when_known(&topic)).await;
         known.unwrap_or_else(|_| {
             let cause = self.host.peek(|front, _| front.core.topic_error(&topic));

@@ -3,7 +3,9 @@
 //! One task alternates between an exchange with the consumer, under one lock for many records, and a round of the
 //! handlers. So no handler is polled after an exchange has found that its record is no longer this member's.
 
+mod call;
 mod failure;
+mod reports;
 mod slot;
 
 use std::pin::pin;
@@ -12,10 +14,15 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either};
 use millrace_types::{Instant, Random};
 use tokio::sync::Notify;
 
+pub use self::call::attempt;
+use self::call::take_interruption;
+pub(crate) use self::call::{Call, interrupt};
 pub use self::failure::Failure;
+pub(crate) use self::reports::{Reports, handler_failed, hook_failed};
 use self::slot::Slot;
 use crate::config::RunConfig;
 use crate::core::run::{Item, Scheduler, Task};
@@ -29,6 +36,12 @@ const TURN: Duration = Duration::from_millis(2);
 const CLOCK_STRIDE: u64 = 16;
 
 type Outcome = std::result::Result<(), Failure>;
+
+/// The function that gets a record after its last attempt.
+pub(crate) type Hook<T> = Arc<dyn Fn(T, Failure) -> BoxFuture<'static, Outcome> + Send + Sync>;
+
+/// The future `F` of a handler, or that of a hook.
+type Work<F> = Either<F, BoxFuture<'static, Outcome>>;
 
 /// The consumer whose records `T` are handled.
 pub(crate) trait Source<T> {
@@ -48,11 +61,16 @@ pub(crate) trait Source<T> {
     fn leave(&mut self, scheduler: &mut Scheduler<T>);
 }
 
-/// A handler that waits.
+/// A handler or a hook that waits.
 struct Busy<F> {
-    slot: Slot<F>,
+    slot: Slot<Work<F>>,
     task: Task,
+    started: Instant,
+    /// The time at which it is reported as slow.
+    slow_at: Instant,
     deadline: Instant,
+    /// For a hook, the handler's failure in words.
+    hooked: Option<String>,
 }
 
 pub(crate) struct Runner<T, S: Source<T>, F> {
@@ -60,10 +78,13 @@ pub(crate) struct Runner<T, S: Source<T>, F> {
     scheduler: Scheduler<T>,
     /// These and the free slots are `concurrency` at most.
     busy: Vec<Busy<F>>,
-    free: Vec<Slot<F>>,
+    free: Vec<Slot<Work<F>>>,
+    pub(crate) hook: Option<Hook<T>>,
+    reports: Reports,
     woken: Arc<Notify>,
     clock: Clock,
     timeout: Duration,
+    max_poll_interval: Duration,
     /// The first error that ends the run.
     error: Option<ClientError>,
 }
@@ -76,15 +97,18 @@ impl<T, S: Source<T>, F> Drop for Runner<T, S, F> {
 }
 
 impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
-    pub(crate) fn new(source: S, config: RunConfig, max_poll_interval: Duration) -> Self {
+    pub(crate) fn new(source: S, config: RunConfig, max_poll_interval: Duration, reports: Reports) -> Self {
         Self {
             source,
             scheduler: Scheduler::new(config, Random::new(seed())),
             busy: Vec::new(),
             free: Vec::new(),
+            hook: None,
+            reports,
             woken: Arc::default(),
             clock: Clock::start(),
             timeout: config.timeout.unwrap_or(max_poll_interval),
+            max_poll_interval,
             error: None,
         }
     }
@@ -116,11 +140,13 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
                 return self.error.take().map_or(Ok(()), Err);
             }
             let has_ended = self.resume(now);
-            let has_started = self.start(turn_ends, &mut handler);
-            if has_ended || has_started || longest.is_zero() {
+            let is_interrupted = take_interruption();
+            let has_started = !is_interrupted && self.start(turn_ends, &mut handler);
+            if has_ended || has_started || is_interrupted || longest.is_zero() {
                 continue;
             }
-            let deadline = self.busy.iter().map(|busy| busy.deadline).fold(self.scheduler.deadline(), Instant::min);
+            let deadlines = self.busy.iter().map(|busy| busy.deadline.min(busy.slow_at));
+            let deadline = deadlines.fold(self.scheduler.deadline(), Instant::min);
             let pause = deadline.since(now).min(longest);
             tokio::select! {
                 biased;
@@ -144,7 +170,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
         for window in std::mem::take(&mut self.scheduler.cancelled) {
             self.busy.retain(|busy| busy.task.window != window);
             if self.scheduler.is_stopping() {
-                self.error.get_or_insert_with(|| ClientError::timeout("a handler that was running at the stop", None));
+                self.error.get_or_insert_with(cancelled_at_stop);
             }
         }
         match exchanged {
@@ -164,67 +190,123 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
 
     /// Polls the handlers that were woken, and cancels the overdue ones. Returns whether any has ended.
     fn resume(&mut self, now: Instant) -> bool {
-        let before = self.busy.len();
+        let mut has_ended = false;
         let mut at = 0;
         while let Some(busy) = self.busy.get_mut(at) {
             let outcome = match busy.slot.resume() {
                 Poll::Ready(outcome) => outcome,
-                Poll::Pending if busy.deadline <= now => {
-                    Err(Failure::from(format!("no result within {:?} (RunConfig::timeout)", self.timeout)))
-                }
+                Poll::Pending if busy.deadline <= now => Err(Failure::of_timeout(busy.deadline.since(busy.started))),
                 Poll::Pending => {
+                    if busy.slow_at <= now {
+                        busy.slow_at = Instant::NEVER;
+                        self.scheduler.item(busy.task).inspect(|item| self.reports.slow(item.record()));
+                    }
                     at += 1;
                     continue;
                 }
             };
-            let Busy { slot, task, .. } = self.busy.swap_remove(at);
-            self.ended(slot, task, outcome);
+            let Busy { mut slot, task, started, hooked, .. } = self.busy.swap_remove(at);
+            slot.end_call();
+            has_ended = true;
+            match hooked {
+                Some(reason) => self.hook_ended(slot, task, &reason, outcome),
+                None => {
+                    self.reports.took(now.since(started));
+                    self.ended(slot, task, outcome);
+                }
+            }
         }
-        self.busy.len() < before
+        has_ended
     }
 
     /// Starts handlers until the turn ends. Returns whether any has started.
     fn start(&mut self, turn_ends: Instant, handler: &mut impl FnMut(T) -> F) -> bool {
         let mut count = 0_u64;
+        let mut sampled_from = None;
         while let Some((task, item)) = self.scheduler.start() {
+            if count == 0 {
+                sampled_from = Some(self.now());
+            }
             let mut slot = self.free.pop().unwrap_or_else(|| Slot::new(&self.woken));
-            if let Poll::Ready(outcome) = slot.start(|| handler(item)) {
+            let call = Call::new(item.record(), task.attempt);
+            if let Poll::Ready(outcome) = slot.start(call, || Either::Left(handler(item))) {
+                if let Some(started) = sampled_from.take() {
+                    self.reports.took(self.now().since(started));
+                }
                 self.ended(slot, task, outcome);
             } else {
+                sampled_from = None;
                 self.timeout = self.source.timeout().unwrap_or(self.timeout);
-                let deadline = self.now().after(self.timeout);
-                self.busy.push(Busy { slot, task, deadline });
+                self.wait_for(slot, task, self.timeout, None);
             }
             count += 1;
-            if (count.is_power_of_two() || count.is_multiple_of(CLOCK_STRIDE)) && self.now() >= turn_ends {
+            let reads_clock = count.is_power_of_two() || count.is_multiple_of(CLOCK_STRIDE);
+            if take_interruption() || (reads_clock && self.now() >= turn_ends) {
                 break;
             }
         }
         count > 0
     }
 
-    fn ended(&mut self, mut slot: Slot<F>, task: Task, outcome: Outcome) {
+    fn wait_for(&mut self, slot: Slot<Work<F>>, task: Task, timeout: Duration, hooked: Option<String>) {
+        let started = self.now();
+        let slow_at = if hooked.is_some() { Instant::NEVER } else { started.after(self.reports.patience) };
+        self.busy.push(Busy { slot, task, started, slow_at, deadline: started.after(timeout), hooked });
+    }
+
+    fn ended(&mut self, mut slot: Slot<Work<F>>, task: Task, outcome: Outcome) {
         slot.clear();
-        self.free.push(slot);
         match outcome {
-            Ok(()) => self.scheduler.succeeded(task),
-            Err(failure) => self.failed(task, &failure),
+            Ok(()) => {
+                self.free.push(slot);
+                self.scheduler.succeeded(task);
+            }
+            Err(failure) => self.failed(slot, task, failure),
         }
     }
 
-    fn failed(&mut self, task: Task, failure: &Failure) {
-        let now = self.now();
-        let is_permanent = failure.is_permanent;
-        let Some(failed) = self.scheduler.failed(now, task, is_permanent) else { return };
-        let record = failed.item.record();
-        let attempts = failed.attempts;
-        let topic = Arc::clone(&record.topic);
-        let partition = record.partition;
-        let offset = record.offset;
-        tracing::warn!(%topic, partition, offset, attempts, is_permanent, %failure, "a handler has failed");
-        if !failed.is_retried && !self.source.give_up(&mut self.scheduler, task.window, is_permanent) {
-            let reason = Arc::from(failure.to_string());
-            self.fail(ClientError::HandlerFailed { topic, partition, offset, attempts, reason });
+    #[cold]
+    fn failed(&mut self, mut slot: Slot<Work<F>>, task: Task, failure: Failure) {
+        let Some(item) = self.scheduler.item(task).cloned() else { return self.free.push(slot) };
+        self.reports.failed(item.record(), task.attempt, &failure);
+        let is_permanent = failure.is_permanent();
+        let reason = failure.to_string();
+        if self.scheduler.config.is_last(task.attempt, is_permanent)
+            && let Some(hook) = self.hook.clone()
+        {
+            // The task goes on running, so that no commit and no record of its key passes it.
+            let call = Call::new(item.record(), task.attempt);
+            return match slot.start(call, || Either::Right(hook(item, failure))) {
+                Poll::Ready(outcome) => self.hook_ended(slot, task, &reason, outcome),
+                Poll::Pending => self.wait_for(slot, task, self.max_poll_interval, Some(reason)),
+            };
+        }
+        self.free.push(slot);
+        let is_retried = self.scheduler.failed(self.now(), task, is_permanent);
+        if !is_retried && !self.source.give_up(&mut self.scheduler, task.window, is_permanent) {
+            self.fail(handler_failed(item.record(), task.attempt, &reason));
         }
     }
+
+    fn hook_ended(&mut self, mut slot: Slot<Work<F>>, task: Task, reason: &str, outcome: Outcome) {
+        slot.clear();
+        self.free.push(slot);
+        let Some(record) = self.scheduler.item(task).map(Item::record) else { return };
+        match outcome {
+            Ok(()) => {
+                self.reports.skipped(record);
+                self.scheduler.succeeded(task);
+            }
+            Err(failure) => {
+                let error = hook_failed(record, task.attempt, reason, &failure);
+                self.scheduler.failed(self.now(), task, true);
+                self.fail(error);
+            }
+        }
+    }
+}
+
+/// The error of a run whose stop has run out of time.
+pub(crate) fn cancelled_at_stop() -> ClientError {
+    ClientError::timeout("a handler that was running at the stop (RunConfig::stop_timeout)", None)
 }

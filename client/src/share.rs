@@ -13,6 +13,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
 pub use self::job::Job;
+use crate::argument::Topics;
 use crate::config::{CLOSE_TIMEOUT, DRAIN_TIMEOUT, ShareConfig};
 use crate::core::Random;
 use crate::core::call::CallId;
@@ -24,11 +25,14 @@ use crate::model::TopicPartition;
 use crate::model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
 use crate::net::{Front, Host, seed, yield_turn};
 use crate::security::Secured;
-use crate::statistics::Total;
+use crate::statistics::{Labels, Series, Total};
+use crate::watchdog::Watchdog;
 
 /// The counters of acknowledgements that have succeeded, and of those that have failed.
-const TOTALS: [&str; 2] =
-    ["millrace_client_acknowledged_records_total", "millrace_client_failed_acknowledgements_total"];
+const TOTALS: [Series; 2] = [
+    ("acknowledged_records_total", "Jobs whose acceptance, release or rejection a broker has confirmed"),
+    ("failed_acknowledgements_total", "Jobs whose acknowledgement has failed, so that they may come again"),
+];
 
 /// The client's state machine, and the application calls that wait for its results.
 struct ShareFront {
@@ -39,11 +43,15 @@ struct ShareFront {
     is_closing: bool,
     /// The first error of a commit that was cancelled.
     unseen: Option<ClientError>,
+    labels: Labels,
     totals: [(Total, u64); 2],
+    watchdog: Watchdog,
 }
 
 impl Front for ShareFront {
     type Machine = ShareCore;
+
+    const IS_WATCHED: bool = true;
 
     fn machine(&mut self) -> &mut ShareCore {
         &mut self.core
@@ -65,6 +73,14 @@ impl Front for ShareFront {
             }
             ShareEvent::Left => self.leaving.drain(..).for_each(|waiting| _ = waiting.send(())),
         }
+    }
+
+    fn watch(&mut self, now: Now) {
+        self.watchdog.observe(now.instant, self.core.trouble(now.instant));
+    }
+
+    fn lose_runtime(&mut self, now: Now) {
+        self.core.close(now);
     }
 
     fn advanced(&mut self, _: Now, _: &Handle) {
@@ -104,7 +120,7 @@ struct Shared {
 impl Drop for Shared {
     fn drop(&mut self) {
         if !self.host.peek(|front, _| front.is_closing) {
-            drop(self.leave(true));
+            drop(self.leave(true, CLOSE_TIMEOUT));
         }
     }
 }
@@ -130,9 +146,9 @@ impl Shared {
     }
 
     /// The one way out: waits for the jobs, commits, and leaves the group, all within one time limit.
-    fn leave(&self, closes: bool) -> impl Future<Output = Result<AcknowledgementResults>> + use<> {
+    fn leave(&self, closes: bool, limit: Duration) -> impl Future<Output = Result<AcknowledgementResults>> + use<> {
         let host = Arc::clone(&self.host);
-        let limit = self.close_timeout;
+        let limit = limit.min(self.close_timeout);
         host.with(|front, _| {
             front.is_closing |= closes;
             front.core.stop_reading();
@@ -195,8 +211,8 @@ impl ShareConsumer {
     ///
     /// # Errors
     /// `topics` is empty, or a cancelled [`ShareConsumer::unsubscribe`] has not finished yet.
-    pub fn subscribe(&self, topics: &[&str]) -> Result<()> {
-        self.0.host.with(|front, now| front.core.subscribe(now, topics))
+    pub fn subscribe<Via>(&self, topics: &(impl Topics<Via> + ?Sized)) -> Result<()> {
+        self.0.host.with(|front, now| front.core.subscribe(now, &topics.topic_names()))
     }
 
     /// Returns the partitions that the group has assigned to this consumer, in order. Other members may have them too.
@@ -261,7 +277,7 @@ impl ShareConsumer {
     /// The brokers have not responded within 30 seconds or `api_timeout`, whichever is shorter, a job had no decision in
     /// time, or a cancelled commit has failed.
     pub async fn unsubscribe(&mut self) -> Result<AcknowledgementResults> {
-        self.0.leave(false).await
+        self.0.leave(false, CLOSE_TIMEOUT).await
     }
 
     /// Unsubscribes and closes the connections. In the implicit mode, this releases the records of the last poll: call
@@ -271,7 +287,7 @@ impl ShareConsumer {
     /// An acknowledgement since the last commit has failed, or the errors of [`ShareConsumer::unsubscribe`]. The
     /// consumer is closed nevertheless.
     pub async fn close(self) -> Result<()> {
-        self.0.leave(true).await?.into_values().collect()
+        self.0.leave(true, CLOSE_TIMEOUT).await?.into_values().collect()
     }
 }
 
@@ -302,6 +318,8 @@ impl Secured<ShareConfig> {
         let core = ShareCore::new(self.config.clone(), Random::new(seed()))?;
         let changed = Arc::new(Notify::new());
         let client = &self.config.client;
+        let group = &self.config.group_id;
+        let labels = Labels::new(&client.client_id, Some(group));
         let front = ShareFront {
             core,
             commits: BTreeMap::new(),
@@ -309,7 +327,9 @@ impl Secured<ShareConfig> {
             changed: Arc::clone(&changed),
             is_closing: false,
             unseen: None,
-            totals: TOTALS.map(|name| (Total::new(name, &client.client_id), 0)),
+            totals: TOTALS.map(|name| (labels.total(name), 0)),
+            watchdog: Watchdog::new(format!("share consumer of the group {group}"), &labels),
+            labels,
         };
         let host = Host::start(front, client, &self.security)?;
         let interval = self.config.max_poll_interval / 3;

@@ -1,9 +1,9 @@
-//! Reports the work of clients to the recorder of the crate `metrics`. Each series has the label `client_id`.
+//! Reports the work of clients to the recorder of the crate `metrics`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, counter, gauge};
+use metrics::{Counter, Gauge, Histogram, Label, counter, gauge, histogram};
 use millrace_types::{Instant, Offset};
 
 use crate::model::TopicPartition;
@@ -11,14 +11,55 @@ use crate::model::TopicPartition;
 /// The time between two updates of the lags.
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A counter that follows a total of one client. Several clients may have the same id.
+/// The name of a series after `millrace_client_`, and its description.
+pub(crate) type Series = (&'static str, &'static str);
+
+const LAG: Series = ("lag_records", "Records of the partition from the first that is not processed");
+
+/// The labels that all series of one client have.
+#[derive(Debug, Clone)]
+pub(crate) struct Labels(Vec<Label>);
+
+impl Labels {
+    pub(crate) fn new(client_id: &str, group: Option<&str>) -> Self {
+        let group = group.map(|group| Label::new("group", group.to_owned()));
+        Self([Label::new("client_id", client_id.to_owned())].into_iter().chain(group).collect())
+    }
+
+    pub(crate) fn counter(&self, series: Series) -> Counter {
+        let name = format!("millrace_client_{}", series.0);
+        metrics::describe_counter!(name.clone(), series.1);
+        counter!(name, self.0.clone())
+    }
+
+    pub(crate) fn total(&self, series: Series) -> Total {
+        Total(self.counter(series), 0)
+    }
+
+    pub(crate) fn level(&self, series: Series) -> Level {
+        let name = format!("millrace_client_{}", series.0);
+        metrics::describe_gauge!(name.clone(), series.1);
+        Level(gauge!(name, self.0.clone()), 0.0)
+    }
+
+    pub(crate) fn histogram(&self, series: Series) -> Histogram {
+        let name = format!("millrace_client_{}", series.0);
+        metrics::describe_histogram!(name.clone(), series.1);
+        histogram!(name, self.0.clone())
+    }
+
+    fn of_partition(&self, partition: &TopicPartition) -> Self {
+        let mut labels = self.0.clone();
+        labels.push(Label::new("topic", partition.topic.to_string()));
+        labels.push(Label::new("partition", partition.partition.to_string()));
+        Self(labels)
+    }
+}
+
+/// A counter that follows a total of one client. Several clients may have the same labels.
 pub(crate) struct Total(Counter, u64);
 
 impl Total {
-    pub(crate) fn new(name: &'static str, client_id: &str) -> Self {
-        Self(counter!(name, "client_id" => client_id.to_owned()), 0)
-    }
-
     pub(crate) fn set(&mut self, total: u64) {
         if total > self.1 {
             self.0.increment(total - std::mem::replace(&mut self.1, total));
@@ -30,10 +71,6 @@ impl Total {
 pub(crate) struct Level(Gauge, f64);
 
 impl Level {
-    pub(crate) fn new(name: &'static str, client_id: &str) -> Self {
-        Self(gauge!(name, "client_id" => client_id.to_owned()), 0.0)
-    }
-
     pub(crate) fn set(&mut self, level: f64) {
         self.0.increment(level - std::mem::replace(&mut self.1, level));
     }
@@ -47,14 +84,14 @@ impl Drop for Level {
 
 /// The lag of each assigned partition.
 pub(crate) struct Lags {
-    client_id: String,
+    labels: Labels,
     levels: BTreeMap<TopicPartition, Level>,
     due: Instant,
 }
 
 impl Lags {
-    pub(crate) fn new(client_id: &str) -> Self {
-        Self { client_id: client_id.to_owned(), levels: BTreeMap::new(), due: Instant::ZERO }
+    pub(crate) const fn new(labels: Labels) -> Self {
+        Self { labels, levels: BTreeMap::new(), due: Instant::ZERO }
     }
 
     /// Sets the lags if that is due, or if this may be the last call.
@@ -70,12 +107,7 @@ impl Lags {
         self.due = now.after(LAG_INTERVAL);
         let mut former = std::mem::take(&mut self.levels);
         for (partition, lag) in lags {
-            let mut level = former.remove(partition).unwrap_or_else(|| {
-                let topic = partition.topic.to_string();
-                let index = partition.partition.to_string();
-                let labels = [("client_id", self.client_id.clone()), ("topic", topic), ("partition", index)];
-                Level(gauge!("millrace_client_lag_records", &labels), 0.0)
-            });
+            let mut level = former.remove(partition).unwrap_or_else(|| self.labels.of_partition(partition).level(LAG));
             level.set(lag as f64);
             self.levels.insert(partition.clone(), level);
         }

@@ -118,7 +118,7 @@ async fn transact(
         let begun = now_ns();
         producer.begin()?;
         for record in &records {
-            producer.send(record.clone().value(values.value(size))).await?;
+            drop(producer.send(record.clone().value(values.value(size))).await?);
         }
         producer.commit().await?;
         completed(&tally, &mut outcome, "transaction", begun, records.len() as u64, bytes);

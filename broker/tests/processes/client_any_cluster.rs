@@ -170,7 +170,7 @@ async fn offsets_are_looked_up_committed_and_deleted() {
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
         for n in 0..10 {
             let record = ProducerRecord::to(topic.as_str()).timestamp(1_700_000_000_000 + n * 1000).value("v");
-            producer.send(record).await.unwrap();
+            drop(producer.send(record).await.unwrap());
         }
         producer.close().await.unwrap();
         let partition = TopicPartition::new(topic.as_str(), 0);
@@ -293,7 +293,7 @@ async fn the_latest_values_come_once_and_changes_follow() {
             producer.begin().unwrap();
             for (key, value) in writes {
                 let record = ProducerRecord { value: value.map(Into::into), ..ProducerRecord::to(&*topic).key(*key) };
-                producer.send(record).await.unwrap();
+                drop(producer.send(record).await.unwrap());
             }
             producer.commit().await.unwrap();
         };

@@ -3,12 +3,14 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod batches;
 mod closing;
 mod command;
 mod examples;
 mod jobs;
 mod producing;
 mod reading;
+mod recreation;
 mod running;
 mod seeded;
 
@@ -130,7 +132,7 @@ impl Stage {
     async fn write(&self, partitions: i32, numbers: Range<u64>) {
         let producer = self.producer().await;
         for number in numbers {
-            producer.send(self.record(partitions, number)).await.unwrap();
+            drop(producer.send(self.record(partitions, number)).await.unwrap());
         }
         producer.close().await.unwrap();
     }

@@ -17,7 +17,7 @@ impl Admin {
     /// # Errors
     /// No broker has responded in time. Per-ACL errors are returned in the outcomes.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Outcomes<Acl, ()>> {
-        acls::created(acls, self.send(Target::Any, acls::create(acls)).await?)
+        Ok(self.reported(acls::created(acls, self.send(Target::Any, acls::create(acls)).await?)?))
     }
 
     /// Returns the ACLs that `filter` selects, sorted by resource.
@@ -33,7 +33,7 @@ impl Admin {
     /// # Errors
     /// No broker has responded in time. Per-filter errors are returned in the outcomes.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Outcomes<AclFilter, Vec<Acl>>> {
-        acls::deleted(filters, self.send(Target::Any, acls::delete(filters)).await?)
+        Ok(self.reported(acls::deleted(filters, self.send(Target::Any, acls::delete(filters)).await?)?))
     }
 
     /// Creates `user` or changes its password, for each of `credentials`.

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use crate::error::{ClientError, Result};
 
+/// With the default backoff, these attempts take about half a minute.
+const ATTEMPTS: u32 = 10;
+
 /// The records that `run` handles one after the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -16,8 +19,7 @@ pub enum Order {
     Any,
 }
 
-/// Settings of [`Consumer::run_with`](crate::Consumer::run_with) and
-/// [`ShareConsumer::run_with`](crate::ShareConsumer::run_with).
+/// The concurrency, order, retries and time limits of [`Consumer::run_with`](crate::Consumer::run_with) and its kin.
 #[derive(Debug, Clone, Copy)]
 #[must_use]
 pub struct RunConfig {
@@ -27,13 +29,14 @@ pub struct RunConfig {
     pub(crate) backoff: Duration,
     pub(crate) backoff_max: Duration,
     pub(crate) timeout: Option<Duration>,
+    pub(crate) stop_timeout: Option<Duration>,
 }
 
 impl Default for RunConfig {
     fn default() -> Self {
         let backoff = Duration::from_millis(100);
         let backoff_max = Duration::from_secs(10);
-        Self { concurrency: 16, order: None, attempts: None, backoff, backoff_max, timeout: None }
+        Self { concurrency: 16, order: None, attempts: None, backoff, backoff_max, timeout: None, stop_timeout: None }
     }
 }
 
@@ -66,6 +69,18 @@ impl RunConfig {
     /// `max_poll_interval`.
     pub const fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Sets how long a stop waits for the running handlers before it cancels them. The default is a consumer's
+    /// [drain timeout](crate::Consumer::set_drain_timeout). For a share consumer it is the handlers' own
+    /// [timeout](Self::timeout) if that is set, and at least 10 s.
+    pub const fn stop_timeout(self, timeout: Duration) -> Self {
+        Self { stop_timeout: Some(timeout), ..self }
+    }
+
+    /// Whether a record gets no further attempt after this failed one.
+    pub(crate) fn is_last(&self, attempt: u32, is_permanent: bool) -> bool {
+        is_permanent || attempt >= self.attempts.unwrap_or(ATTEMPTS)
     }
 
     pub(crate) fn validate(&self) -> Result<()> {

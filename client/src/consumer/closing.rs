@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Consumer;
 use super::front::ConsumerFront;
 use super::listener::is_in_callback;
-use crate::config::CLOSE_TIMEOUT;
+use crate::config::{CLOSE_AFTER_RUN, CLOSE_TIMEOUT};
 use crate::error::{ClientError, Result};
 use crate::finding::MAX_WAIT;
 
@@ -87,6 +87,10 @@ impl Consumer {
     /// of [`Consumer::partitions`] always asks, so set a time that is enough for the slowest handler there.
     pub fn set_drain_timeout(&self, timeout: Duration) {
         self.host.peek(|front, _| front.core.drain_timeout = timeout.min(MAX_WAIT));
+    }
+
+    pub(super) async fn close_after_run(&self) -> Result<()> {
+        self.end(Exit::Close, self.api_timeout.min(CLOSE_AFTER_RUN)).await
     }
 
     fn close_timeout(&self) -> Duration {

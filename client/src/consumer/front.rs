@@ -10,26 +10,30 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 
 use super::Offsets;
-use crate::config::ClientConfig;
+use crate::config::ConsumerConfig;
 use crate::core::admin::LookupKey;
 use crate::core::call::CallId;
 use crate::core::consumer::{ConsumerCore, ConsumerEvent, Counts};
 use crate::error::{ClientError, Result};
-use crate::model::{FoundOffset, TopicPartition};
+use crate::model::{ConsumerRecord, FoundOffset, TopicPartition};
 use crate::net::Front;
-use crate::statistics::{Lags, Total};
+use crate::run::Hook;
+use crate::statistics::{Labels, Lags, Level, Series, Total};
+use crate::watchdog::Watchdog;
 
 type Found = BTreeMap<TopicPartition, Result<FoundOffset>>;
 type CommitCallback = Arc<dyn Fn(&Offsets, &Result<()>) + Send + Sync>;
 
 /// The counters, in the order of the fields of [`Counts`].
-const TOTALS: [&str; 5] = [
-    "millrace_client_consumed_records_total",
-    "millrace_client_fetched_bytes_total",
-    "millrace_client_rebalances_total",
-    "millrace_client_failed_commits_total",
-    "millrace_client_commit_stalls_total",
+const TOTALS: [Series; 6] = [
+    ("consumed_records_total", "Records that the application has got"),
+    ("fetched_bytes_total", "Bytes of the fetched batches"),
+    ("rebalances_total", "Changes of the assignment"),
+    ("failed_commits_total", "Commits of offsets that have failed"),
+    ("commit_stalls_total", "Times that one record has held up the commits of its partition for 30 s"),
+    ("position_resets_total", "Positions that were moved without a seek, as after retention has deleted records"),
 ];
+const ASSIGNED: Series = ("assigned_partitions", "Partitions that the consumer reads");
 
 pub(super) struct ConsumerFront {
     pub(super) core: ConsumerCore,
@@ -41,6 +45,7 @@ pub(super) struct ConsumerFront {
     /// The streams of single partitions, by the id of their assignment.
     pub(super) splits: BTreeMap<u64, Arc<Notify>>,
     pub(super) on_commit: Option<CommitCallback>,
+    pub(super) on_failure: Option<Hook<ConsumerRecord>>,
     /// The error of the last commit, until a caller has got it.
     pub(super) unseen: Option<ClientError>,
     /// Whether a task runs a callback of the listener.
@@ -53,12 +58,19 @@ pub(super) struct ConsumerFront {
     /// An error that every poll would return, and the time before which it is not returned again.
     lasting: Option<(ClientError, Instant)>,
     error_pause: Duration,
-    totals: [Total; 5],
+    pub(super) labels: Labels,
+    totals: [Total; 6],
+    assigned: Level,
     lags: Lags,
+    watchdog: Watchdog,
 }
 
 impl ConsumerFront {
-    pub(super) fn new(core: ConsumerCore, config: &ClientConfig, changed: Arc<Notify>) -> Self {
+    pub(super) fn new(core: ConsumerCore, config: &ConsumerConfig, changed: Arc<Notify>) -> Self {
+        let id = &config.client.client_id;
+        let group = config.group_id.as_deref();
+        let labels = Labels::new(id, group);
+        let name = group.map_or_else(|| format!("consumer {id}"), |group| format!("consumer of the group {group}"));
         Self {
             core,
             commits: BTreeMap::new(),
@@ -68,15 +80,19 @@ impl ConsumerFront {
             changed,
             splits: BTreeMap::new(),
             on_commit: None,
+            on_failure: None,
             unseen: None,
             is_calling: false,
             panic: None,
             selections: 0,
             is_closing: false,
             lasting: None,
-            error_pause: config.retry_backoff_max,
-            totals: TOTALS.map(|name| Total::new(name, &config.client_id)),
-            lags: Lags::new(&config.client_id),
+            error_pause: config.client.retry_backoff_max,
+            totals: TOTALS.map(|name| labels.total(name)),
+            assigned: labels.level(ASSIGNED),
+            lags: Lags::new(labels.clone()),
+            watchdog: Watchdog::new(name, &labels),
+            labels,
         }
     }
 
@@ -107,6 +123,8 @@ impl ConsumerFront {
 impl Front for ConsumerFront {
     type Machine = ConsumerCore;
 
+    const IS_WATCHED: bool = true;
+
     fn machine(&mut self) -> &mut ConsumerCore {
         &mut self.core
     }
@@ -125,6 +143,17 @@ impl Front for ConsumerFront {
         }
     }
 
+    fn watch(&mut self, now: Now) {
+        self.watchdog.observe(now.instant, self.core.trouble(now.instant));
+        self.core.report_progress(now.instant);
+        self.core.look_up_ends(now.instant);
+    }
+
+    fn lose_runtime(&mut self, now: Now) {
+        self.core.close(now);
+        self.wake_all();
+    }
+
     fn advanced(&mut self, now: Now, runtime: &Handle) {
         while let Some(id) = self.core.take_woken() {
             self.splits.get(&id).into_iter().for_each(|changed| changed.notify_waiters());
@@ -138,8 +167,9 @@ impl Front for ConsumerFront {
         }
         self.unseen.take_if(|_| last == Some(true));
         let Counts { records, bytes, rebalances, failed_commits, stalls } = self.core.counts;
-        let counts = [records, bytes, rebalances, failed_commits, stalls];
+        let counts = [records, bytes, rebalances, failed_commits, stalls, self.core.reset_count()];
         self.totals.iter_mut().zip(counts).for_each(|(total, count)| total.set(count));
+        self.assigned.set(self.core.assigned_count() as f64);
         self.lags.update(now.instant, self.is_closing, self.core.lags());
     }
 }

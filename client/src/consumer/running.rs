@@ -8,7 +8,7 @@ use crate::core::consumer::{Loans, Polled};
 use crate::core::run::Scheduler;
 use crate::error::Result;
 use crate::model::ConsumerRecord;
-use crate::run::{Failure, Runner, Source};
+use crate::run::{Failure, Reports, Runner, Source};
 
 struct Lender {
     consumer: Consumer,
@@ -16,9 +16,16 @@ struct Lender {
 }
 
 /// Gives the clones that outlive a run their own `auto_commit` back.
-struct CommitSetting {
+pub(super) struct CommitSetting {
     consumer: Consumer,
     was_on: bool,
+}
+
+impl CommitSetting {
+    pub(super) fn switch_on(consumer: &Consumer) -> Self {
+        let was_on = consumer.host.peek(|front, now| front.core.set_auto_commit(now, true));
+        Self { consumer: consumer.unowned(), was_on }
+    }
 }
 
 impl Drop for CommitSetting {
@@ -34,9 +41,12 @@ impl Consumer {
     /// Calls `handler` for each record, and commits the records for which it has returned `Ok`. Partitions are handled
     /// side by side, and each in order. It runs until an error, or until a clone of the consumer is closed.
     ///
-    /// - A handler that fails, panics or hangs is called again after a backoff. No record is skipped.
+    /// - A handler that fails, panics or hangs is called again after a backoff. After the last attempt, the record
+    ///   goes to the [hook](Consumer::on_failure) or to the [dead letters](Consumer::dead_letters), or ends the run.
+    /// - A handler runs in the span `handler`, and [`attempt`](crate::attempt) tells it how often it was called.
     /// - A rebalance waits for the handlers of the partitions that it takes away, and cancels them after the
-    ///   [drain timeout](Consumer::set_drain_timeout). A record can come twice after that, as after a crash.
+    ///   [drain timeout](Consumer::set_drain_timeout). A record can come twice after that, as after a crash. The
+    ///   handlers of a partition that stays go on, unless an eager assignor has told a listener of its revocation.
     /// - [Retriable](crate::ClientError::is_retriable) errors, as from the restart of a broker, are only logged.
     ///
     /// The handlers share the caller's task, so they can borrow. Give work that blocks to `spawn_blocking`.
@@ -54,8 +64,8 @@ impl Consumer {
         self.run_with(RunConfig::default(), std::future::pending::<()>(), handler).await
     }
 
-    /// Runs like [`Consumer::run`] until `stop` completes. Then it waits for the running handlers, commits, and closes
-    /// the consumer.
+    /// Runs like [`Consumer::run`] until `stop` completes. Then it waits for the running handlers, up to the
+    /// [`stop_timeout`](RunConfig::stop_timeout), commits, and closes the consumer.
     ///
     /// # Errors
     /// The errors of [`Consumer::run`], `config` is invalid, or a handler had to be cancelled at the stop.
@@ -70,12 +80,13 @@ impl Consumer {
     {
         config.validate()?;
         let interval = self.host.peek(|front, _| front.core.begin_lending())?;
-        let was_on = self.host.peek(|front, now| front.core.set_auto_commit(now, true));
-        let _setting = CommitSetting { consumer: self.unowned(), was_on };
+        let _setting = CommitSetting::switch_on(&self);
         let lender = Lender { consumer: self.unowned(), loans: Loans::default() };
-        let outcome = Runner::new(lender, config, interval).run(&self.changed, stop, handler).await;
-        let closed = self.close().await;
-        outcome.and(closed)
+        let reports = self.host.peek(|front, _| Reports::new(&front.labels, &config));
+        let mut runner = Runner::new(lender, config, interval, reports);
+        runner.hook = self.host.peek(|front, _| front.on_failure.clone());
+        let outcome = runner.run(&self.changed, stop, handler).await;
+        outcome.and(self.close_after_run().await)
     }
 }
 

@@ -121,6 +121,7 @@ impl Calls {
         let longest = cluster.config.retry_backoff_max;
         call.retry_at = now.after(cluster.random.backoff(first, longest, call.attempts));
         call.attempts = call.attempts.saturating_add(1);
+        cluster.note_retry(now, &error);
         call.last_error = Some(error);
         None
     }
@@ -198,6 +199,9 @@ pub(super) fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::ListGroups(response) => response.error_code,
         ResponseKind::DescribeCluster(response) => response.error_code,
         ResponseKind::DescribeGroups(response) => first(uniform(response.groups.iter().map(|group| group.error_code))),
+        ResponseKind::ConsumerGroupDescribe(response) => first(response.groups.first().map(|group| group.error_code)),
+        ResponseKind::ShareGroupDescribe(response) => first(response.groups.first().map(|group| group.error_code)),
+        ResponseKind::DescribeShareGroupOffsets(response) => first(response.groups.first().map(|it| it.error_code)),
         ResponseKind::StreamsGroupDescribe(response) => {
             first(uniform(response.groups.iter().map(|group| group.error_code)))
         }

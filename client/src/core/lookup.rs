@@ -291,6 +291,7 @@ impl Lookup {
                 let longest = cluster.config.retry_backoff_max;
                 item.retry_at = now.after(cluster.random.backoff(first, longest, item.attempts));
                 item.attempts = item.attempts.saturating_add(1);
+                cluster.note_retry(now, &error);
                 item.last_error = Some(error);
             }
             row => {

@@ -27,7 +27,7 @@
 
 pub mod admin;
 pub mod assignor;
-mod backoff;
+pub(crate) mod backoff;
 pub(crate) mod call;
 pub mod cluster;
 mod connection;

@@ -9,6 +9,8 @@ use super::{Broker, PartitionDescription, TopicPartition};
 use crate::error::Result;
 
 /// One result per item of a request, paired with the item's key.
+///
+/// `?` on the call does not see these results. So the client logs a warning for the failed items of a change.
 pub type Outcomes<K, T> = Vec<(K, Result<T>)>;
 
 /// The quotas of each user, client id or address that has any.
@@ -52,6 +54,13 @@ impl NewTopic {
     #[must_use]
     pub fn new(name: impl Into<String>, partitions: i32) -> Self {
         Self { name: name.into(), partitions, replication_factor: -1, assignment: Vec::new(), configs: BTreeMap::new() }
+    }
+
+    /// Sets the number of replicas.
+    #[must_use]
+    pub const fn replication_factor(mut self, replicas: i16) -> Self {
+        self.replication_factor = replicas;
+        self
     }
 
     /// Adds a configuration entry.
@@ -156,7 +165,8 @@ pub struct MemberDescription {
 pub struct GroupDescription {
     /// The group's id.
     pub group: String,
-    /// `Empty`, `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Dead`.
+    /// `Empty`, `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Dead`. The newer kinds of groups have further
+    /// states, such as `Reconciling`.
     pub state: String,
     /// The group's protocol type.
     pub protocol_type: String,

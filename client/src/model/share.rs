@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use super::{ConsumerRecord, TopicPartition};
+use super::{ConsumerRecord, ProducerRecord, TopicPartition};
 use crate::error::Result;
 
 /// A record that is locked for a member of a share group. It dereferences to its [`ConsumerRecord`].
@@ -22,6 +22,13 @@ impl Deref for ShareRecord {
 
     fn deref(&self) -> &ConsumerRecord {
         &self.record
+    }
+}
+
+/// The record in its first delivery, for the test of a handler.
+impl From<ProducerRecord> for ShareRecord {
+    fn from(record: ProducerRecord) -> Self {
+        Self { record: record.into(), delivery_count: 1, ticket: 0 }
     }
 }
 

@@ -31,17 +31,34 @@ pub(super) trait DynClient: Send + Sync {
 
     fn task_done(self: Arc<Self>, report: Report);
 
+    /// Fails all work of a client that is not shut down.
+    fn lose_runtime(self: Arc<Self>);
+
     /// Advances the core if its deadline has passed. Returns the next deadline, or `None` once the client is shut down.
     fn tick(self: Arc<Self>) -> Option<tokio::time::Instant>;
 }
 
+/// The timer task's reference to its client. A runtime that ends drops its tasks, and the client learns of it so.
+struct Driven(Weak<dyn DynClient>);
+
+impl Drop for Driven {
+    fn drop(&mut self) {
+        if let Some(client) = self.0.upgrade() {
+            client.lose_runtime();
+        }
+    }
+}
+
 /// Advances the state machine at its deadlines, until `host` is dropped or shut down.
-pub(super) async fn keep_time(host: Weak<dyn DynClient>, timer: Arc<Notify>) {
-    // `tick` consumes the strong reference, so this task does not keep the client alive while it sleeps.
-    while let Some(at) = host.upgrade().and_then(DynClient::tick) {
-        tokio::select! {
-            () = timer.notified() => {}
-            () = tokio::time::sleep_until(at) => {}
+pub(super) fn keep_time(host: Weak<dyn DynClient>, timer: Arc<Notify>) -> impl Future<Output = ()> {
+    let driven = Driven(host);
+    async move {
+        // `tick` consumes the strong reference, so this task does not keep the client alive while it sleeps.
+        while let Some(at) = driven.0.upgrade().and_then(DynClient::tick) {
+            tokio::select! {
+                () = timer.notified() => {}
+                () = tokio::time::sleep_until(at) => {}
+            }
         }
     }
 }

@@ -5,12 +5,16 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use millrace_types::Timestamp;
 
 use crate::core::producer::{Appended, Part, Written};
 use crate::error::{ClientError, Result};
 use crate::model::{ProducerRecord, RecordMetadata};
+
+/// The shortest time between two warnings about unobserved failures, unless the producer's watch reports them.
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Outcome of a batch.
 #[derive(Debug)]
@@ -42,13 +46,50 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The first failure of a record whose [`Delivery`] was dropped without returning it.
+/// The failures of records whose [`Delivery`] was dropped without returning them.
 #[derive(Debug, Default)]
-pub(super) struct UnobservedFailure(Mutex<Option<ClientError>>);
+pub(super) struct UnobservedFailure(Mutex<Unobserved>);
+
+#[derive(Debug, Default)]
+struct Unobserved {
+    /// The first one since the last flush.
+    first: Option<ClientError>,
+    /// The number of those that the log lacks, and the topic and the error of the last.
+    unlogged: Option<(u64, Arc<str>, ClientError)>,
+    logged_at: Option<Instant>,
+    is_transactional: bool,
+}
 
 impl UnobservedFailure {
     pub(super) fn take(&self) -> Result<()> {
-        lock(&self.0).take().map_or(Ok(()), Err)
+        lock(&self.0).first.take().map_or(Ok(()), Err)
+    }
+
+    /// Logs no failures, since each makes its transaction fail.
+    pub(super) fn leave_to_commits(&self) {
+        lock(&self.0).is_transactional = true;
+    }
+
+    fn note(&self, topic: &Arc<str>, error: ClientError) {
+        let mut state = lock(&self.0);
+        state.first.get_or_insert_with(|| error.clone());
+        if !state.is_transactional {
+            let earlier = state.unlogged.as_ref().map_or(0, |(records, ..)| *records);
+            state.unlogged = Some((earlier + 1, Arc::clone(topic), error));
+        }
+        if state.logged_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            drop(state);
+            self.report();
+        }
+    }
+
+    /// Logs the failures since the last warning.
+    pub(super) fn report(&self) {
+        let mut state = lock(&self.0);
+        let Some((records, topic, error)) = state.unlogged.take() else { return };
+        state.logged_at = Some(Instant::now());
+        drop(state);
+        tracing::warn!(records, %topic, %error, "records are not delivered, and nothing has awaited their Delivery");
     }
 }
 
@@ -57,6 +98,7 @@ impl UnobservedFailure {
 pub(super) struct Outcome {
     topic: Arc<str>,
     partition: i32,
+    pub(super) created: Instant,
     result: OnceLock<BatchOutcome>,
     waiting: Mutex<Waiting>,
     unseen: Arc<UnobservedFailure>,
@@ -75,7 +117,14 @@ impl Outcome {
         let topic = Arc::clone(&record.topic);
         let partition = appended.partition;
         let unseen = Arc::clone(unseen);
-        Arc::new(Self { topic, partition, result: OnceLock::new(), waiting: Mutex::default(), unseen })
+        Arc::new(Self {
+            topic,
+            partition,
+            created: Instant::now(),
+            result: OnceLock::new(),
+            waiting: Mutex::default(),
+            unseen,
+        })
     }
 
     pub(super) fn set(&self, result: BatchOutcome) {
@@ -89,7 +138,7 @@ impl Outcome {
 
     fn note_unseen(&self, result: &BatchOutcome, position: i32) {
         if let Err(error) = result.of(position) {
-            lock(&self.unseen.0).get_or_insert(error);
+            self.unseen.note(&self.topic, error);
         }
     }
 
@@ -104,9 +153,10 @@ impl Outcome {
 
 /// A future for the outcome of one record. It is ready when the record is acknowledged or has failed.
 ///
-/// Dropping it does not cancel the record. [`Producer::flush`](crate::Producer::flush) and
-/// [`Producer::close`](crate::Producer::close) then return the record's error.
+/// Dropping it does not cancel the record. If that fails, the client logs a warning, and the next
+/// [`Producer::flush`](crate::Producer::flush) or [`Producer::close`](crate::Producer::close) returns the error.
 #[derive(Debug)]
+#[must_use = "the record is only in the buffer: await this for its outcome, or `drop` it and check `flush`"]
 pub struct Delivery {
     outcome: Arc<Outcome>,
     position: i32,

@@ -50,7 +50,7 @@ impl Secured<ProducerConfig> {
     /// # Errors
     /// The configuration is invalid, or a file with certificates or a token cannot be used.
     pub fn connect_lazy(self) -> Result<Producer> {
-        Producer::start(ProducerCore::new(self.config.clone(), Random::new(seed()))?, &self)
+        Producer::start(ProducerCore::new(self.config.fitted(), Random::new(seed()))?, &self)
     }
 
     /// Creates a producer like [`TransactionalProducer::connect`].
@@ -69,8 +69,10 @@ impl Secured<ProducerConfig> {
     /// # Errors
     /// The configuration is invalid, or a file with certificates or a token cannot be used.
     pub fn connect_lazy_transactional(self, transactions: TransactionConfig) -> Result<TransactionalProducer> {
-        let core = ProducerCore::transactional(self.config.clone(), transactions, Random::new(seed()))?;
+        let core = ProducerCore::transactional(self.config.fitted(), transactions, Random::new(seed()))?;
         let api_timeout = self.config.client.api_timeout;
-        Ok(TransactionalProducer { producer: Producer::start(core, &self)?, api_timeout, is_closing: false })
+        let producer = Producer::start(core, &self)?;
+        producer.host.peek(|front, _| front.unseen.leave_to_commits());
+        Ok(TransactionalProducer { producer, api_timeout, is_closing: false })
     }
 }

@@ -73,8 +73,8 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Adds `record` to the open transaction, like [`Producer::send`]. The [`Delivery`] may be dropped: if it fails,
-    /// [`Self::commit`] fails too.
+    /// Adds `record` to the open transaction, like [`Producer::send`]. The [`Delivery`] may be dropped, as in
+    /// `drop(producer.send(record).await?)`: if it fails, [`Self::commit`] fails too.
     ///
     /// # Errors
     /// No transaction is open, the transaction must be aborted, or one of the errors of [`Producer::send`]. The record

@@ -3,20 +3,39 @@
 use std::any::Any;
 use std::error::Error;
 use std::fmt;
+use std::time::Duration;
+
+use crate::error::ClientError;
 
 /// The error of a handler of `run`. Any error or text converts to it, also by `?`, and the record is then tried again.
 #[derive(Debug)]
+#[must_use]
 pub struct Failure {
     cause: Box<dyn Error + Send + Sync>,
-    pub(super) is_permanent: bool,
+    is_permanent: bool,
 }
 
 impl Failure {
-    /// A failure that another attempt would repeat, such as a malformed value. It ends the `run` of a consumer before
-    /// the record. A share consumer rejects the job, and goes on.
-    #[must_use]
+    /// A failure that another attempt would repeat, such as a malformed value. The record gets no further attempt:
+    /// it goes to the [hook](crate::Consumer::on_failure), or ends the run. A share consumer rejects the job, and goes on.
     pub fn permanent(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self { cause: cause.into(), is_permanent: true }
+    }
+
+    /// Whether the record gets no further attempt.
+    #[must_use]
+    pub const fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+
+    /// Returns the handler's own error, if it is an `E`.
+    #[must_use]
+    pub fn downcast_ref<E: Error + 'static>(&self) -> Option<&E> {
+        self.cause.downcast_ref()
+    }
+
+    pub(super) fn of_timeout(timeout: Duration) -> Self {
+        Self::from(format!("no result within {timeout:?} (RunConfig::timeout)"))
     }
 
     pub(super) fn of_panic(panic: &(dyn Any + Send)) -> Self {
@@ -27,7 +46,9 @@ impl Failure {
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
     fn from(cause: E) -> Self {
-        Self { cause: cause.into(), is_permanent: false }
+        let cause = cause.into();
+        let is_permanent = matches!(cause.downcast_ref(), Some(ClientError::Json { .. }));
+        Self { cause, is_permanent }
     }
 }
 

@@ -1,6 +1,5 @@
 //! The memory and the waker of one running handler. Both are used again, so a record needs no task and no allocation.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::sync::Notify;
 
-use super::Failure;
+use super::{Call, Failure};
 
 struct Signal {
     is_woken: AtomicBool,
@@ -28,6 +27,7 @@ impl Wake for Signal {
 
 pub(super) struct Slot<F> {
     future: Pin<Box<Option<F>>>,
+    call: Call,
     signal: Arc<Signal>,
     waker: Waker,
 }
@@ -35,32 +35,36 @@ pub(super) struct Slot<F> {
 impl<F: Future<Output = Result<(), Failure>>> Slot<F> {
     pub(super) fn new(runner: &Arc<Notify>) -> Self {
         let signal = Arc::new(Signal { is_woken: AtomicBool::new(false), runner: Arc::clone(runner) });
-        Self { future: Box::pin(None), waker: Waker::from(Arc::clone(&signal)), signal }
+        Self { future: Box::pin(None), call: Call::NONE, waker: Waker::from(Arc::clone(&signal)), signal }
     }
 
-    pub(super) fn start(&mut self, call: impl FnOnce() -> F) -> Poll<Result<(), Failure>> {
-        guarded(|| {
-            self.future.set(Some(call()));
-            self.poll()
-        })
+    pub(super) fn start(&mut self, call: Call, create: impl FnOnce() -> F) -> Poll<Result<(), Failure>> {
+        let polled = call.enter(|| {
+            self.future.set(Some(create()));
+            poll(&mut self.future, &self.waker)
+        });
+        if polled.is_pending() {
+            self.call = call;
+        }
+        polled
     }
 
     pub(super) fn resume(&mut self) -> Poll<Result<(), Failure>> {
         let flag = &self.signal.is_woken;
         let is_woken = flag.load(Ordering::Acquire) && flag.swap(false, Ordering::AcqRel);
-        if is_woken { guarded(|| self.poll()) } else { Poll::Pending }
+        if is_woken { self.call.enter(|| poll(&mut self.future, &self.waker)) } else { Poll::Pending }
     }
 
     pub(super) fn clear(&mut self) {
         self.future.set(None);
     }
 
-    fn poll(&mut self) -> Poll<Result<(), Failure>> {
-        let mut context = Context::from_waker(&self.waker);
-        self.future.as_mut().as_pin_mut().map_or(Poll::Pending, |future| future.poll(&mut context))
+    /// Closes the span of a handler that has waited.
+    pub(super) fn end_call(&mut self) {
+        self.call = Call::NONE;
     }
 }
 
-fn guarded(poll: impl FnOnce() -> Poll<Result<(), Failure>>) -> Poll<Result<(), Failure>> {
-    catch_unwind(AssertUnwindSafe(poll)).unwrap_or_else(|panic| Poll::Ready(Err(Failure::of_panic(&*panic))))
+fn poll<F: Future>(future: &mut Pin<Box<Option<F>>>, waker: &Waker) -> Poll<F::Output> {
+    future.as_mut().as_pin_mut().map_or(Poll::Pending, |future| future.poll(&mut Context::from_waker(waker)))
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ShareConsumer, Shared};
-use crate::config::{Order, RunConfig};
+use crate::config::{CLOSE_AFTER_RUN, DRAIN_TIMEOUT, Order, RunConfig};
 use crate::core::run::Scheduler;
 use crate::error::{ClientError, Result};
 use crate::model::share::{Acknowledgement, ShareRecord};
-use crate::run::{Failure, Runner, Source};
+use crate::run::{Failure, Reports, Runner, Source};
 
 /// The second field is the handlers' timeout, unless the run has its own.
 struct Lender(Arc<Shared>, Option<Duration>);
@@ -35,8 +35,8 @@ impl ShareConsumer {
         self.run_with(RunConfig::default(), std::future::pending::<()>(), handler).await
     }
 
-    /// Runs like [`ShareConsumer::run`] until `stop` completes. Then it waits up to 10 seconds for the running
-    /// handlers, and closes the consumer.
+    /// Runs like [`ShareConsumer::run`] until `stop` completes. Then it waits for the running handlers, up to the
+    /// [`stop_timeout`](RunConfig::stop_timeout), and closes the consumer.
     ///
     /// # Errors
     /// The errors of [`ShareConsumer::run`], `config` is invalid, or a handler had to be cancelled at the stop.
@@ -54,11 +54,19 @@ impl ShareConsumer {
             return Err(ClientError::config("only the broker can order jobs: set share.ordering=key for the queue"));
         }
         let config = config.attempts(config.attempts.unwrap_or(1));
+        let longest = config.timeout.unwrap_or_default().max(DRAIN_TIMEOUT);
+        let config = config.stop_timeout(config.stop_timeout.unwrap_or(longest));
+        let reports = self.0.host.peek(|front, _| Reports::new(&front.labels, &config));
         let interval = self.0.host.peek(|front, _| front.core.begin_lending(&config));
-        let runner =
-            Runner::new(Lender(Arc::clone(&self.0), config.timeout.is_none().then_some(interval)), config, interval);
+        let runner = Runner::new(
+            Lender(Arc::clone(&self.0), config.timeout.is_none().then_some(interval)),
+            config,
+            interval,
+            reports,
+        );
         let outcome = runner.run(&self.0.changed, stop, handler).await;
-        let closed = self.close().await;
+        let results = self.0.leave(true, CLOSE_AFTER_RUN).await;
+        let closed = results.and_then(|results| results.into_values().collect());
         outcome.and(closed)
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the service with which the guide begins.
+//! Runs the service of the guide.
 
 #[allow(dead_code, reason = "its `main` waits for a signal")]
 #[path = "../../examples/service.rs"]
@@ -25,6 +25,16 @@ async fn http(address: SocketAddr, line: &str, body: &str) -> String {
 fn the_guide_shows_the_whole_example() {
     let (_, code) = include_str!("../../examples/service.rs").split_once("\n\n").unwrap();
     assert!(include_str!("../../GUIDE.md").contains(&format!("```rust\n{code}```")));
+}
+
+#[test]
+fn each_other_program_of_the_guide_is_a_recipe() {
+    let blocks = include_str!("../../GUIDE.md").split("```rust\n").skip(1).filter_map(|it| it.split("```").next());
+    let recipes: Vec<&str> = blocks.filter(|code| !code.contains("HttpServer")).collect();
+    assert!(recipes.len() > 4);
+    for code in recipes {
+        assert!(include_str!("recipes.rs").contains(code), "{code}");
+    }
 }
 
 #[actix_web::test]

@@ -3,8 +3,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod addresses;
+mod first_attempts;
 mod guide;
+mod recipes;
 mod statistics;
+mod trouble;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -20,6 +23,15 @@ use millrace_fake::Server;
 /// Fails the test if `future` hangs.
 async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), future).await.expect("done in time")
+}
+
+async fn until(is_reached: impl Fn() -> bool) {
+    within(async {
+        while !is_reached() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
 }
 
 fn partitions() -> Vec<TopicPartition> {
@@ -253,5 +265,6 @@ fn the_readme_has_the_example_of_the_documentation() {
     let shown: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("# ")).collect();
     assert!(shown.len() > 10 && readme.contains(&shown.join("\n")), "{shown:#?}");
     let excerpt = include_str!("../../../README.md").split("```rust\n").nth(1).unwrap().split("```").next().unwrap();
-    assert!(excerpt.lines().all(|line| shown.iter().any(|whole| whole.trim() == line)), "{excerpt}");
+    // The excerpt makes its settings in its first line.
+    assert!(excerpt.lines().skip(1).all(|line| shown.iter().any(|whole| whole.trim() == line)), "{excerpt}");
 }

@@ -1,6 +1,7 @@
 //! The requests about versions, topics, settings and ACLs.
 
 use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -42,9 +43,16 @@ impl Kafka {
                 response.into()
             }
             RequestKind::CreateTopics(m::CreateTopicsRequest { topics, .. }) => {
-                topics.iter().for_each(|topic| self.set_ends(&topic.name, &vec![0; topic.num_partitions as usize]));
-                self.topic_changes.0 += topics.len();
-                m::CreateTopicsResponse::default().with_topics(vec![Default::default(); topics.len()]).into()
+                let results = topics.iter().map(|topic| {
+                    let result = CreatableTopicResult::default().with_name(topic.name.clone());
+                    if self.topic(&topic.name).is_some() {
+                        return result.with_error_code(ErrorCode::TopicAlreadyExists.code());
+                    }
+                    self.set_ends(&topic.name, &vec![0; topic.num_partitions as usize]);
+                    self.topic_changes.0 += 1;
+                    result
+                });
+                m::CreateTopicsResponse::default().with_topics(results.collect()).into()
             }
             RequestKind::DeleteTopics(m::DeleteTopicsRequest { topic_names, .. }) => {
                 topic_names.iter().for_each(|name| self.delete(name));

@@ -93,7 +93,7 @@ impl Probe {
                 let copy = async |record: &ConsumerRecord| {
                     self.handle(member, cents(record)).await.map(|()| record.value_text().into_owned())
                 };
-                exactly_once::copy_all(bootstrap, &member.to_string(), TOPIC, "copies", usize::MAX, copy).await
+                exactly_once::copy_all(bootstrap, &member.to_string(), TOPIC, "copies", stop, copy).await
             }
             "latest_values" => {
                 let apply = async |update: KeyUpdate| match update {
@@ -116,7 +116,7 @@ impl Probe {
         loop {
             let end = Box::pin(self.run_example(member, bootstrap, folder)).await;
             // The examples without `run` are started again after a failure.
-            assert!(["account", "exactly_once", "latest_values"].contains(&self.example), "{}: {end:?}", self.example);
+            assert!(["account", "latest_values"].contains(&self.example), "{}: {end:?}", self.example);
             sleep(ms(200)).await;
         }
     }
@@ -168,7 +168,7 @@ async fn feed(stage: &Stage, probes: &[Probe]) -> u64 {
     let write = async |records: u64| {
         for n in count.replace(count.get() + records)..count.get() {
             let record = ProducerRecord::to(TOPIC).partition((n % 2) as i32).key((n % 2).to_string());
-            producer.send(record.value(format!(r#"{{"id":"{n}","cents":{n}}}"#))).await.unwrap();
+            drop(producer.send(record.value(format!(r#"{{"id":"{n}","cents":{n}}}"#))).await.unwrap());
         }
         producer.flush().await.unwrap();
     };

@@ -68,6 +68,24 @@ async fn run_renews_a_slow_job_repeats_a_failed_one_and_rejects_a_bad_one() {
 }
 
 #[tokio::test]
+async fn a_stop_waits_for_a_long_job_unless_its_timeout_is_shorter() {
+    for (config, is_awaited) in [(RunConfig::default(), true), (RunConfig::default().stop_timeout(ms(50)), false)] {
+        let stage = queue(1).await;
+        let steps = &Mutex::new(Vec::new());
+        let stop = until(async || !steps.lock().unwrap().is_empty());
+        let running = worker(&stage, 1).run_with(config, stop, |_| async move {
+            steps.lock().unwrap().push("begun");
+            // This is longer than a rebalance waits.
+            sleep(Duration::from_secs(11)).await;
+            steps.lock().unwrap().push("done");
+            Ok(())
+        });
+        running.await.unwrap();
+        assert_eq!(steps.lock().unwrap().contains(&"done"), is_awaited);
+    }
+}
+
+#[tokio::test]
 async fn locks_are_renewed_while_the_work_goes_on() {
     let stage = queue(2).await;
     let first = worker(&stage, 1);

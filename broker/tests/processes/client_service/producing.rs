@@ -46,7 +46,7 @@ async fn a_transaction_ends_although_its_call_is_cancelled_or_its_producer_dropp
     let mut producer = stage.transactional(0).await;
     for number in 0..3 {
         producer.begin().unwrap();
-        producer.send(stage.record(1, number)).await.unwrap();
+        drop(producer.send(stage.record(1, number)).await.unwrap());
         producer.flush().await.unwrap();
         match number {
             0 => cancel(producer.commit()),

@@ -138,7 +138,7 @@ impl Run {
         producer.begin()?;
         for record in records {
             let copy = ProducerRecord::to(format!("{}-copy", self.stage.name)).value(record?.value.unwrap());
-            self.cancelling(|| producer.send(copy.clone())).await?;
+            drop(self.cancelling(|| producer.send(copy.clone())).await?);
         }
         producer.send_offsets(consumer.group_offsets()?).await?;
         if self.below(10) == 0 {
@@ -178,7 +178,7 @@ impl Run {
     async fn feed(&self) {
         let producer = self.stage.producer().await;
         for number in 0..RECORDS {
-            self.cancelling(|| producer.send(self.stage.record(PARTITIONS, number))).await.unwrap();
+            drop(self.cancelling(|| producer.send(self.stage.record(PARTITIONS, number))).await.unwrap());
             sleep(ms(self.below(8))).await;
         }
         producer.close().await.unwrap();

@@ -3,6 +3,7 @@
 
 #[doc(hidden)]
 pub mod acls;
+pub(crate) mod newer_groups;
 #[doc(hidden)]
 pub mod quotas;
 pub(crate) mod read;

@@ -52,7 +52,7 @@ pub(super) struct LivenessProbe {
 }
 
 impl Cluster {
-    fn is_silent(&self, now: Instant, connection: &Connection) -> bool {
+    pub(super) fn is_silent(&self, now: Instant, connection: &Connection) -> bool {
         connection.silent_at(self.config.silence_timeout) <= now
     }
 

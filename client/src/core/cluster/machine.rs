@@ -42,6 +42,8 @@ pub struct Cluster {
     pub(super) coordinators: Coordinators,
     pub(super) own: BTreeMap<RequestId, InternalRequest>,
     pub(super) last_error: Option<ClientError>,
+    /// The last error that was answered with another attempt, and its time.
+    pub(super) last_retry: Option<(Instant, ClientError)>,
     pub(super) outputs: VecDeque<NetOutput>,
     pub(super) answers: VecDeque<Answer>,
     pub(super) stopped: bool,
@@ -76,6 +78,7 @@ impl Cluster {
             coordinators: Coordinators::default(),
             own: BTreeMap::new(),
             last_error: None,
+            last_retry: None,
             outputs: VecDeque::new(),
             answers: VecDeque::new(),
             stopped: false,
@@ -231,12 +234,14 @@ impl Cluster {
             Ok(FrameOutcome::LoginDue) => self.begin_login(now, id),
             Ok(FrameOutcome::Login(response)) => self.login_answered(now, id, *response),
             Ok(FrameOutcome::Ready) => {
-                let Some((key, _)) = self.connections.get(&id) else { return };
+                let Some((key, connection)) = self.connections.get(&id) else { return };
                 self.refusals.admitted();
                 self.reach.broker |= key.broker().is_some();
                 if let Some(link) = self.links.get_mut(key) {
                     link.failures = 0;
-                    link.error = None;
+                    if link.error.take().is_some() {
+                        tracing::info!(address = %connection.address, "connected again");
+                    }
                     link.mute = false;
                 }
             }

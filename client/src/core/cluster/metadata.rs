@@ -99,6 +99,10 @@ pub(crate) struct Metadata {
     interest: BTreeMap<Arc<str>, Instant>,
     /// Whether Metadata requests may create missing topics.
     pub(crate) auto_create: bool,
+    /// The topics in use that have existed. Someone has deleted such a topic if it is missing, so no refresh creates it.
+    seen: BTreeSet<Arc<str>>,
+    /// Whether the last request has named only the topics to create.
+    has_asked_to_create: bool,
     needed: bool,
     next_try: Instant,
     /// Earliest allowed time for the next Metadata request. The planned time, `next_try`, may be later because of a
@@ -127,6 +131,8 @@ impl Metadata {
             keep_idle: false,
             interest: BTreeMap::new(),
             auto_create,
+            seen: BTreeSet::new(),
+            has_asked_to_create: false,
             needed: true,
             next_try: Instant::ZERO,
             soonest: Instant::ZERO,
@@ -232,9 +238,31 @@ impl Metadata {
         self.interest.retain(|_, used| self.keep_idle || used.after(INTEREST_MAX_IDLE) > now);
         self.topics.retain(|name, _| self.interest.contains_key(name));
         let topic = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        MetadataRequest::default()
+        self.seen.retain(|name| self.interest.contains_key(name));
+        let request = MetadataRequest::default();
+        // The permission to create covers a whole request. So beside seen topics, it needs requests of its own.
+        let may_ask = self.auto_create && !self.seen.is_empty() && !std::mem::take(&mut self.has_asked_to_create);
+        let is_new = |name: &&Arc<str>| self.is_missing(name) && !self.seen.contains(*name);
+        let new: Vec<_> = self.interest.keys().filter(is_new).map(topic).collect();
+        if may_ask && !new.is_empty() {
+            self.has_asked_to_create = true;
+            self.needed = true;
+            return request.with_topics(Some(new)).with_allow_auto_topic_creation(true);
+        }
+        request
             .with_topics(Some(self.interest.keys().map(topic).collect()))
-            .with_allow_auto_topic_creation(self.auto_create)
+            .with_allow_auto_topic_creation(self.auto_create && self.seen.is_empty())
+    }
+
+    fn is_missing(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|known| known.error == ErrorCode::UnknownTopicOrPartition)
+    }
+
+    /// Lets a refresh create `topic` although it was deleted, since the application writes to it.
+    pub(crate) fn allow_creation(&mut self, topic: &str) {
+        if self.is_missing(topic) {
+            self.seen.remove(topic);
+        }
     }
 
     /// Records that the Metadata request has failed, and schedules a retry after `pause`.
@@ -323,6 +351,7 @@ impl Metadata {
             self.topics.insert(Arc::clone(name), topic);
             return;
         }
+        self.seen.insert(Arc::clone(name));
         // If the topic id has changed, the topic was recreated and its leader epochs have restarted. Discard the cached
         // partitions then, since their epochs cannot be compared with the new ones.
         let known = known.filter(|known| known.id == described.topic_id).map(|known| known.partitions);

@@ -16,6 +16,7 @@ mod machine;
 pub(crate) mod metadata;
 mod reach;
 mod refusal;
+mod trouble;
 
 use std::sync::Arc;
 

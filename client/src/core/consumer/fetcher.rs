@@ -257,6 +257,9 @@ impl ConsumerCore {
             }
             return;
         }
+        if reader.last_stable.0 != row.last_stable_offset || reader.last_stable.0 >= reader.high_watermark {
+            reader.last_stable = (row.last_stable_offset, now);
+        }
         reader.high_watermark = row.high_watermark;
         let aborted = row.aborted_transactions.unwrap_or_default();
         let aborted = aborted.into_iter().map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
@@ -305,6 +308,7 @@ impl ConsumerCore {
         reader.pause(now, client, &mut self.cluster.random);
         let silent = error.is_retriable() && !matches!(error, ClientError::Corrupt { .. });
         if silent {
+            self.cluster.note_retry(now, &error);
             reader.wrong_metadata = error.code().map(|_| self.cluster.metadata.version);
             self.cluster.metadata.invalidate();
         } else {

@@ -144,7 +144,7 @@ impl Group {
 }
 
 impl ConsumerCore {
-    pub(super) fn group_id(&self) -> Option<Arc<str>> {
+    pub(crate) fn group_id(&self) -> Option<Arc<str>> {
         self.group.as_ref().map(|group| Arc::clone(&group.id))
     }
 
@@ -352,7 +352,8 @@ impl ConsumerCore {
             self.changed |= until <= now;
         } else if let Phase::Draining(_, partitions, then) = std::mem::replace(&mut group.phase, Phase::Stable) {
             for (partition, reader) in self.readers.iter().filter(|(_, reader)| reader.is_closing) {
-                if !reader.receipts.has_unfinished() {
+                // The scheduler of `run` reports the handlers that it cancels.
+                if !reader.receipts.has_unfinished() || reader.receipts.lent.is_some() {
                     continue;
                 }
                 let Some((offset, _)) = reader.receipts.first() else {

@@ -94,6 +94,7 @@ impl ConsumerCore {
     /// Updates the group membership after a Heartbeat or OffsetCommit request has failed with `error`.
     fn membership_error(&mut self, now: Instant, error: &ClientError) {
         let Some(group) = &mut self.group else { return };
+        self.cluster.note_retry(now, error);
         match error.code() {
             Some(ErrorCode::RebalanceInProgress) => {
                 group.last_contact = now;

@@ -203,7 +203,9 @@ impl ConsumerCore {
             return self.expelled(now, false);
         }
         self.unjoin_later(now);
-        if !error.is_retriable() {
+        if error.is_retriable() {
+            self.cluster.note_retry(now, error);
+        } else {
             self.report_error(error.clone());
         }
     }

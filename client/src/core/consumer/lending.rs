@@ -1,19 +1,23 @@
 //! Lends records to the scheduler of `run`. One receipt covers a partition's whole window, and moves with its first
 //! unfinished record.
+//!
+//! An eager rebalance revokes all partitions, and gives most of them back. After its drain, their windows are
+//! *suspended*: the running handlers go on, and no other starts. A window ends only if its partition does not return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_types::Now;
 
+use super::memory::Pinned;
+use super::reader::Reader;
 use super::readers::{Entry, Slot};
 use super::receipts::Position;
 use super::{ConsumerCore, Selection};
 use crate::config::AUTO_COMMIT_INTERVAL;
-use crate::core::run::Scheduler;
+use crate::core::run::{Scheduler, Window};
 use crate::error::{ClientError, Result};
-use crate::model::ConsumerRecord;
-use crate::record::detach;
+use crate::model::{ConsumerRecord, TopicPartition};
 
 /// The records of one exchange. They are few enough to stay in the processor's cache until they are handled.
 const BATCH: usize = 256;
@@ -22,6 +26,7 @@ const BATCH: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Loans {
     slots: BTreeMap<u64, Slot>,
+    suspended: BTreeMap<u64, TopicPartition>,
     /// The version of the readers at the last review.
     version: u64,
 }
@@ -34,6 +39,13 @@ const fn position_of(record: &ConsumerRecord) -> Position {
 impl ConsumerCore {
     /// Begins a run, and returns `max_poll_interval`.
     pub(crate) fn begin_lending(&mut self) -> Result<Duration> {
+        self.check_run()?;
+        self.readers.touched = Some(BTreeSet::new());
+        Ok(self.config.max_poll_interval)
+    }
+
+    /// Fails unless a run can begin.
+    pub(super) fn check_run(&self) -> Result<()> {
         if self.selection == Selection::Nothing {
             return Err(ClientError::State { reason: "subscribe or assign partitions before run" });
         }
@@ -41,10 +53,9 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "a clone of the consumer runs already: raise its concurrency" });
         }
         if self.is_transactional {
-            return Err(ClientError::State { reason: "run cannot commit in transactions: use poll" });
+            return Err(ClientError::State { reason: "this consumer has begun its own transactions: go on with poll" });
         }
-        self.readers.touched = Some(BTreeSet::new());
-        Ok(self.config.max_poll_interval)
+        Ok(())
     }
 
     /// Switches the automatic commits, and returns the former setting.
@@ -116,6 +127,7 @@ impl ConsumerCore {
         self.readers.file_dirty();
         let mut ids = scheduler.take_changed();
         ids.extend(self.readers.touched.replace(BTreeSet::new()).unwrap_or_default());
+        ids.extend(loans.suspended.keys());
         if std::mem::replace(&mut loans.version, self.readers.version) != self.readers.version {
             ids = scheduler.ids();
         }
@@ -125,9 +137,20 @@ impl ConsumerCore {
     fn review_loan(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>, id: u64, ends: bool) {
         let Some(slot) = loans.slots.get_mut(&id) else { return };
         let found = self.readers.slot_of(id, *slot).inspect(|found| *slot = *found);
-        if !found.is_some_and(|slot| self.move_receipt(scheduler, slot, ends)) {
+        let goes_on = match found {
+            Some(slot) => self.move_receipt(scheduler, slot, ends),
+            None => loans.suspended.get(&id).is_some_and(|it| self.move_parked_receipt(scheduler, it, id, ends)),
+        };
+        if !goes_on {
             loans.slots.remove(&id);
+            loans.suspended.remove(&id);
             scheduler.remove(id);
+        } else if let Some(entry) = found.and_then(|slot| self.readers.at(slot)) {
+            if entry.reader.receipts.is_suspended {
+                loans.suspended.entry(id).or_insert_with(|| entry.partition.clone());
+            } else {
+                loans.suspended.remove(&id);
+            }
         }
     }
 
@@ -135,40 +158,78 @@ impl ConsumerCore {
     fn move_receipt(&mut self, scheduler: &mut Scheduler<ConsumerRecord>, slot: Slot, ends: bool) -> bool {
         let (records, bytes) = self.window_size(scheduler);
         let is_drain_over = self.withholds_records();
-        let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return false };
+        // A listener has heard of the revocation, and may have freed what the handlers need.
+        let may_suspend = !self.has_listener;
+        let Some(Entry { reader, id, may_return, .. }) = self.readers.at_quietly(slot) else { return false };
+        let id = *id;
         // A rewind, or the deletion of the topic, has voided the receipt.
-        if reader.receipts.lent.is_none() {
+        if reader.receipts.lent.is_none() || scheduler.window(id).is_none() {
             return false;
         }
-        let Some(window) = scheduler.window(*id) else { return false };
-        let first = window.first().map(position_of);
-        let has_gone_back = window.last().is_some_and(|last| reader.position <= last.offset);
-        // A full window waits until a quarter is free, so that it is filled in batches.
-        let has_room = window.is_below(records - records / 4, bytes - bytes / 4);
-        if std::mem::take(&mut reader.receipts.must_detach) {
-            scheduler.change(*id, |window| {
-                for record in window.items_mut() {
-                    detach(&mut record.key, &mut record.value, &mut record.headers);
-                }
-            });
+        let has_room = scheduler.change(id, |window| make_room(window, reader, records, bytes));
+        let may_stay = *may_return && may_suspend;
+        let was_suspended = reader.receipts.is_suspended;
+        let stays_suspended = was_suspended && if reader.is_closing { may_stay } else { !reader.has_position() };
+        if !stays_suspended {
+            scheduler.pause(id, reader.paused);
+            if reader.is_closing {
+                scheduler.close(id);
+            }
         }
-        scheduler.pause(*id, reader.paused);
-        if reader.is_closing {
-            scheduler.close(*id);
+        let has_drained = reader.is_closing && (is_drain_over || scheduler.has_drained(id));
+        let is_suspended = stays_suspended || (has_drained && may_stay);
+        if is_suspended {
+            scheduler.suspend(id);
         }
-        let ends = ends || has_gone_back || (reader.is_closing && is_drain_over) || scheduler.is_over(*id);
-        reader.receipts.lend_from(if ends { None } else { first });
-        let mut is_dirty = (ends || has_room) && std::mem::take(&mut reader.receipts.is_window_full);
-        if let Some(first) = first.filter(|first| ends && first.0 < reader.position) {
-            (reader.position, reader.leader_epoch) = first;
-            reader.processed = Some(first);
-            reader.refetch();
-            is_dirty = true;
-        }
-        if is_dirty || (ends && reader.is_closing) {
+        reader.receipts.is_suspended = is_suspended;
+        let position = reader.position;
+        let goes_on = follow_window(reader, scheduler, id, ends || (has_drained && !may_stay));
+        let has_got_room = (has_room || !goes_on) && std::mem::take(&mut reader.receipts.is_window_full);
+        let has_freed_rebalance = reader.is_closing && (!goes_on || is_suspended != was_suspended);
+        if has_got_room || has_freed_rebalance || reader.position != position {
             self.readers.at_mut(slot);
         }
         self.readers.recount(slot);
-        !ends
+        goes_on
     }
+
+    /// Like [`Self::move_receipt`], while an eager rebalance has taken the partition away.
+    fn move_parked_receipt(
+        &mut self,
+        scheduler: &Scheduler<ConsumerRecord>,
+        partition: &TopicPartition,
+        id: u64,
+        ends: bool,
+    ) -> bool {
+        let entry = self.readers.parked.get_mut(partition).filter(|entry| entry.id == id);
+        let reader = entry.map(|entry| &mut entry.reader).filter(|reader| reader.receipts.lent.is_some());
+        reader.is_some_and(|reader| follow_window(reader, scheduler, id, ends))
+    }
+}
+
+/// Returns whether a quarter of the window is free. A full one waits for that, so that it is filled in batches.
+fn make_room(window: &mut Window<ConsumerRecord>, reader: &mut Reader, records: usize, bytes: usize) -> bool {
+    // A record that stays behind must not keep the batches of all later ones in memory.
+    if window.forget_done(records.div_ceil(4), bytes / 4) | std::mem::take(&mut reader.receipts.must_detach) {
+        window.detach();
+        reader.receipts.pinned = Pinned::default();
+    }
+    window.is_below(records - records / 4, bytes - bytes / 4)
+}
+
+/// Moves the receipt to the first record of the window `id`, or the reader if the window ends. Returns whether it goes on.
+fn follow_window(reader: &mut Reader, scheduler: &Scheduler<ConsumerRecord>, id: u64, ends: bool) -> bool {
+    let window = scheduler.window(id);
+    let first = window.and_then(Window::first).map(position_of);
+    let has_gone_back = window.and_then(Window::last_offset).is_some_and(|last| reader.position <= last);
+    if !ends && !has_gone_back && !scheduler.is_over(id) {
+        reader.receipts.lend_from(first);
+        return true;
+    }
+    reader.receipts.lend_from(None);
+    reader.receipts.is_window_full &= !reader.is_closing;
+    if let Some(first) = first.filter(|first| first.0 < reader.position) {
+        reader.go_back(first);
+    }
+    false
 }

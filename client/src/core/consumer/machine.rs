@@ -14,6 +14,7 @@ use super::readers::Readers;
 use super::reports::Reports;
 use super::seen::TopicsSeen;
 use super::session::Session;
+use super::trouble::Observations;
 use super::{ConsumerEvent, Counts, LookupPurpose, Selection};
 use crate::config::ConsumerConfig;
 use crate::core::call::{CallId, Calls};
@@ -63,6 +64,7 @@ pub struct ConsumerCore {
     pub(super) returned: usize,
     pub(crate) counts: Counts,
     pub(super) reports: Reports,
+    pub(super) observations: Observations,
     /// Whether the application hears of revocations.
     pub(crate) has_listener: bool,
     /// Whether the application has asked for the offsets of a transaction. That ends automatic commits.
@@ -109,6 +111,7 @@ impl ConsumerCore {
             returned: 0,
             counts: Counts::default(),
             reports: Reports::default(),
+            observations: Observations::default(),
             has_listener: true,
             is_transactional: false,
             metadata_version: 0,
@@ -173,6 +176,10 @@ impl ConsumerCore {
         Ok(())
     }
 
+    pub(crate) fn assigned_count(&self) -> usize {
+        self.readers.len()
+    }
+
     /// The partitions that this consumer reads, sorted.
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
@@ -232,7 +239,7 @@ impl ConsumerCore {
         known.map(|(partition, reader)| (partition.clone(), reader.high_watermark)).collect()
     }
 
-    /// The number of records of each partition from the first that is not returned or not done, as of the last fetch.
+    /// The number of records of each partition from the first that is not returned or not done.
     pub(crate) fn lags(&self) -> impl Iterator<Item = (&TopicPartition, Offset)> {
         let known = self.readers.iter().filter(|(_, reader)| reader.high_watermark >= 0 && reader.has_position());
         known.map(|(partition, reader)| {

@@ -3,6 +3,7 @@
 //! Records count as processed when the application polls again. So automatic commits and revocations of partitions
 //! happen only during a poll. Records with a ticket count as processed when the application finishes them.
 
+mod batches;
 mod commits;
 mod fetcher;
 mod group;
@@ -24,6 +25,7 @@ mod refusals;
 mod reports;
 mod seen;
 mod session;
+mod trouble;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,6 +85,8 @@ pub(crate) struct Counts {
 enum LookupPurpose {
     Reset,
     Validate,
+    /// The high watermark, for the lag.
+    End,
 }
 
 /// How the consumer gets its partitions: by subscription or by manual assignment.

@@ -125,8 +125,8 @@ impl ConsumerCore {
         let may_discard = self.has_listener && !self.config.auto_commit;
         for mut entry in self.readers.remove(|entry| partitions.binary_search(&entry.partition).is_ok()) {
             let stays = entry.may_return && !self.is_transactional && !(may_discard && entry.is_uncovered);
-            // The window of `run` ends with the slot, so its records must be read again.
-            let stays = stays && entry.reader.receipts.lent.is_none();
+            // Any other window of `run` ends with the slot, so its records must be read again.
+            let stays = stays && (entry.reader.receipts.lent.is_none() || entry.reader.receipts.is_suspended);
             let partition = entry.partition.clone();
             entry.reader.refetch();
             self.errors.retain(|error| !is_about(error, &partition));

@@ -17,7 +17,7 @@ use super::reader::Stage;
 use super::readers::{Entry, Slot};
 use super::reports::ResetCause;
 use super::session::Session;
-use super::{ConsumerCore, LookupPurpose};
+use super::{ConsumerCore, LookupPurpose, Selection};
 use crate::config::OffsetReset;
 use crate::core::admin::read::committed;
 use crate::core::admin::request::offset_fetch;
@@ -229,9 +229,10 @@ impl ConsumerCore {
             match purpose {
                 LookupPurpose::Reset => self.found(now, id, &partition, row),
                 LookupPurpose::Validate => self.validated(id, &partition, row),
+                LookupPurpose::End => self.end_found(&partition, row),
             }
         }
-        self.changed = true;
+        self.changed |= purpose != LookupPurpose::End;
     }
 
     fn found(&mut self, now: Instant, id: LookupId, partition: &TopicPartition, row: Result<FoundOffset>) {
@@ -299,6 +300,10 @@ impl ConsumerCore {
 
     /// Reports an error to the application at its next poll.
     pub(super) fn report_error(&mut self, error: ClientError) {
+        // The topic has come back with fewer partitions, and the coordinator is about to take this one away.
+        if matches!((&error, &self.selection), (ClientError::UnknownPartition { .. }, Selection::Topics(_))) {
+            return;
+        }
         // Each retry repeats these errors. Copies would keep failing polls after the cause is gone.
         let is_repeated = (error.is_refusal() || error.is_unauthorized()) && self.errors.contains(&error);
         if self.errors.len() < super::ERRORS_MAX && !is_repeated {

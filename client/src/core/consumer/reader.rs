@@ -14,7 +14,7 @@ use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
 use super::memory::{Budget, Held, Opened};
-use super::receipts::Receipts;
+use super::receipts::{Position, Receipts};
 use super::reports::ResetCause;
 use crate::config::{ClientConfig, ConsumerConfig};
 use crate::core::backoff::Backoff;
@@ -115,6 +115,8 @@ pub(super) struct Reader {
     /// Whether a corrupt batch was found and the next fetch has to wait.
     found_corruption: bool,
     pub(super) high_watermark: Offset,
+    /// The last stable offset, and the time since which it is below the high watermark.
+    pub(super) last_stable: (Offset, Instant),
     /// Bytes of the fetched batches that were not returned yet.
     pub(super) buffered: usize,
     /// The number of those batches.
@@ -161,6 +163,7 @@ impl Reader {
             corrupt_at: None,
             found_corruption: false,
             high_watermark: -1,
+            last_stable: (-1, Instant::ZERO),
             buffered: 0,
             batches: 0,
             open: Held::default(),
@@ -181,6 +184,14 @@ impl Reader {
         self.next_fetch = offset;
         self.processed = Some((offset, leader_epoch));
         self.receipts.restart_at(offset);
+    }
+
+    /// Moves back to a record that the application has not processed, and drops the fetched records.
+    pub(super) fn go_back(&mut self, position: Position) {
+        (self.position, self.leader_epoch) = position;
+        self.processed = self.processed.map(|_| position);
+        self.receipts.restart_at(position.0);
+        self.refetch();
     }
 
     pub(super) const fn has_position(&self) -> bool {

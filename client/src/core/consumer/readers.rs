@@ -279,7 +279,7 @@ impl Readers {
             sets.waiting.push_back(slot);
         }
         put(&mut sets.failed, slot, matches!(reader.stage, Stage::Failed(_)));
-        put(&mut sets.draining, slot, reader.is_closing && reader.receipts.has_unfinished());
+        put(&mut sets.draining, slot, reader.is_closing && reader.receipts.is_draining());
         let held = reader.held();
         put(&mut sets.paused, slot, reader.paused && reader.is_ahead());
         sets.held = sets.held.plus(held).minus(std::mem::replace(&mut filed.held, held));

@@ -50,17 +50,35 @@ pub(super) struct Receipts {
     pub(super) must_detach: bool,
     /// Whether `run` has no room for further records.
     pub(super) is_window_full: bool,
+    /// Whether the window waits for the return of its partition, and so holds up no rebalance.
+    pub(super) is_suspended: bool,
 }
 
 impl Receipts {
     /// Moves the receipt of `run` to the `first` record of its window.
     pub(super) fn lend_from(&mut self, first: Option<Position>) {
         self.lent = first;
+        self.is_suspended &= first.is_some();
         self.pinned.release(first.map(|first| first.0));
     }
 
     pub(super) fn has_unfinished(&self) -> bool {
         !self.unfinished.is_empty() || self.lent.is_some()
+    }
+
+    /// Whether a rebalance has to wait for records.
+    pub(super) fn is_draining(&self) -> bool {
+        !self.unfinished.is_empty() || (self.lent.is_some() && !self.is_suspended)
+    }
+
+    /// The position before the record of `ticket`, if that is unfinished.
+    pub(super) fn before(&self, ticket: &DeliveryId) -> Option<Position> {
+        self.unfinished.get(&ticket.number).copied()
+    }
+
+    /// The position before the first unfinished record that was taken after the one of `ticket`.
+    pub(super) fn first_after(&self, ticket: &DeliveryId) -> Option<Position> {
+        self.unfinished.range(ticket.number + 1..).next().map(|(_, position)| *position)
     }
 
     /// The numbers of the unfinished records' tickets.
@@ -176,6 +194,14 @@ impl ConsumerCore {
     fn entry(&self, assignment: AssignmentId) -> Option<&Entry> {
         let assigned = self.find(assignment).and_then(|slot| self.readers.at(slot));
         assigned.or_else(|| self.readers.parked.values().find(|entry| entry.id == assignment.id))
+    }
+
+    /// Like [`Self::entry`], for a change.
+    pub(super) fn entry_mut(&mut self, ticket: &DeliveryId) -> Option<&mut Entry> {
+        match self.find(ticket.assignment) {
+            Some(slot) => self.readers.at_mut(slot),
+            None => self.readers.parked.values_mut().find(|entry| entry.id == ticket.assignment.id),
+        }
     }
 
     fn find(&self, assignment: AssignmentId) -> Option<Slot> {

@@ -52,6 +52,7 @@ impl std::fmt::Display for PositionReset {
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     resets: Vec<PositionReset>,
+    reset_count: u64,
     /// The time of the last search for stalled commits.
     searched_at: Option<Instant>,
     /// The offset at which each partition was held up at that time.
@@ -62,6 +63,7 @@ impl Reports {
     pub(super) fn reset(&mut self, partition: &TopicPartition, from: Offset, to: Offset, cause: ResetCause) {
         let reset = PositionReset { partition: partition.clone(), from, to, cause };
         tracing::warn!(%reset, "the position was reset");
+        self.reset_count += 1;
         if self.resets.len() < RESETS_MAX {
             self.resets.push(reset);
         }
@@ -69,6 +71,10 @@ impl Reports {
 }
 
 impl ConsumerCore {
+    pub(crate) const fn reset_count(&self) -> u64 {
+        self.reports.reset_count
+    }
+
     pub(crate) fn take_resets(&mut self) -> Vec<PositionReset> {
         std::mem::take(&mut self.reports.resets)
     }

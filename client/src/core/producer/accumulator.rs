@@ -212,8 +212,9 @@ impl Accumulator {
         Ok(i32::try_from(sticky.choose(random, config.batch_size, count, queue_of)).unwrap_or(0))
     }
 
-    /// Handles new metadata, in which topics may have been deleted and created again.
-    pub(super) fn update_recreated_topics(&mut self, metadata: &Metadata) {
+    /// Handles new metadata, in which topics may have been deleted and created again. Returns those topics.
+    pub(super) fn update_recreated_topics(&mut self, metadata: &Metadata) -> Vec<Arc<str>> {
+        let mut recreated = Vec::new();
         for topic in &mut self.topics {
             topic.sticky.forget_leaderless();
             let id = metadata.topic(&topic.name).map_or(Uuid::nil(), |known| known.id);
@@ -223,8 +224,10 @@ impl Accumulator {
             if !std::mem::replace(&mut topic.id, id).is_nil() {
                 tracing::warn!(topic = &*topic.name, "the topic was deleted and created again");
                 topic.partitions.iter_mut().for_each(PartitionQueue::topic_recreated);
+                recreated.push(Arc::clone(&topic.name));
             }
         }
+        recreated
     }
 
     /// Returns the partition's key in the accumulator, or `None` if the accumulator has never seen the topic.

@@ -157,6 +157,7 @@ impl ProducerCore {
 
     /// Fails if it is pointless to wait for the partitions of `topic`.
     fn check_waiting(&mut self, topic: &str) -> Result<()> {
+        self.cluster.metadata.allow_creation(topic);
         let code = self.cluster.metadata.topics.get(topic).map_or(ErrorCode::None, |known| known.error);
         let error = ClientError::broker("Metadata", code).on_topic(topic);
         if code == ErrorCode::None || error.is_retriable() {
@@ -206,7 +207,11 @@ impl ProducerCore {
 
     /// Fails all unacknowledged records and closes the connections.
     pub fn close(&mut self, now: Now) {
-        self.fail_everything(now.instant, &ClientError::Closed);
+        self.close_with(now, &ClientError::Closed);
+    }
+
+    pub(crate) fn close_with(&mut self, now: Now, error: &ClientError) {
+        self.fail_everything(now.instant, error);
         self.cluster.stop(now.instant);
     }
 
@@ -258,7 +263,8 @@ impl ProducerCore {
         }
         if self.cluster.metadata.version != self.metadata_version {
             self.metadata_version = self.cluster.metadata.version;
-            self.accumulator.update_recreated_topics(&self.cluster.metadata);
+            let recreated = self.accumulator.update_recreated_topics(&self.cluster.metadata);
+            self.fail_vanished(&recreated);
             self.fail_denied();
             self.accumulator.touch_all();
             self.events.push_back(ProducerEvent::Changed);

@@ -22,6 +22,7 @@ mod schedule;
 mod sender;
 mod split;
 mod transaction;
+mod trouble;
 
 use millrace_types::{Offset, Timestamp};
 
@@ -30,6 +31,7 @@ pub(crate) use self::identity::identity_request;
 pub use self::machine::ProducerCore;
 pub use self::queue::BatchId;
 pub(crate) use self::sender::may_follow_append;
+pub(crate) use self::split::is_about_records;
 pub use self::transaction::TransactionState;
 use crate::error::Result;
 

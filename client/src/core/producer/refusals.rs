@@ -3,6 +3,8 @@
 //! An authorization error is not retried. If access to a topic is denied, the producer fails its buffered records for
 //! that topic and refreshes its metadata. So a new ACL takes effect without a restart of the client.
 
+use std::sync::Arc;
+
 use millrace_types::{ErrorCode, Instant};
 
 use super::accumulator::QueueIndex;
@@ -27,6 +29,15 @@ impl ProducerCore {
         self.fail_where(|this, topic, _| {
             let code = this.cluster.metadata.topics.get(topic)?.error;
             (code == ErrorCode::TopicAuthorizationFailed).then(|| ClientError::broker("Metadata", code).on_topic(topic))
+        });
+    }
+
+    /// Fails the records for partitions that the `recreated` topics no longer have.
+    pub(super) fn fail_vanished(&mut self, recreated: &[Arc<str>]) {
+        self.fail_where(|this, topic, partition| {
+            let topic = recreated.iter().find(|name| ***name == *topic)?;
+            let count = i32::try_from(this.cluster.metadata.topic(topic)?.partitions.len()).ok()?;
+            (partition >= count).then(|| ClientError::UnknownPartition { topic: Arc::clone(topic), partition, count })
         });
     }
 

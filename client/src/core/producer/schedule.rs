@@ -104,6 +104,7 @@ impl ProducerCore {
             ready = metadata.leader(topic, queue_index.1).map(|(leader, _)| (leader, is_due));
             if ready.is_none() {
                 metadata.want(now, topic);
+                metadata.allow_creation(topic);
                 metadata.look_again();
             }
         }

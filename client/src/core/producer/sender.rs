@@ -288,6 +288,7 @@ impl ProducerCore {
         let client = &self.config.client;
         let attempt = batch.attempts.saturating_sub(1);
         let pause = self.cluster.random.backoff(first_backoff(client, &error), client.retry_backoff_max, attempt);
+        self.cluster.note_retry(now, &error);
         batch.last_error = Some(error);
         self.counts.retries += 1;
         if let Some(queue) = self.accumulator.queue(queue_index) {

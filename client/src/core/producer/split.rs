@@ -19,7 +19,7 @@ use crate::record::{BatchBuilder, Record, RecordFields};
 const MAX_KEY_CHARS: usize = 40;
 
 /// Whether the error concerns only some records of the batch, so that the broker may accept the others.
-pub(super) fn is_about_records(code: ErrorCode) -> bool {
+pub(crate) fn is_about_records(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::MessageTooLarge

@@ -3,9 +3,10 @@
 //! A consumer lends records to the scheduler in *windows*: consecutive records of one partition, or one job of a queue.
 //! The host starts the tasks that the scheduler names, and reports their ends.
 //!
-//! A window has at most `max_poll_records` or `concurrency` records, and all windows have equal shares of memory. The
-//! batches of these records still count against the memory limit. When a window is given up, the partition's position
-//! moves back to the window's first record.
+//! A window has `max_poll_records` or `concurrency` records, and more while all of them wait for records of their keys.
+//! All windows have equal shares of memory. The batches of these records still count against the memory limit. A full
+//! window forgets the records that have overtaken others, so one that fails stops only its own key. When a window is
+//! given up, the partition's position moves back to the window's first record.
 
 mod scheduler;
 #[cfg(test)]
@@ -13,16 +14,23 @@ mod tests;
 mod window;
 
 pub(crate) use self::scheduler::{Scheduler, Task};
+pub(crate) use self::window::Window;
 use crate::model::ConsumerRecord;
 use crate::model::share::ShareRecord;
 
 /// The argument of a handler.
 pub(crate) trait Item: Clone {
     fn record(&self) -> &ConsumerRecord;
+
+    fn record_mut(&mut self) -> &mut ConsumerRecord;
 }
 
 impl Item for ConsumerRecord {
     fn record(&self) -> &ConsumerRecord {
+        self
+    }
+
+    fn record_mut(&mut self) -> &mut ConsumerRecord {
         self
     }
 }
@@ -30,5 +38,9 @@ impl Item for ConsumerRecord {
 impl Item for ShareRecord {
     fn record(&self) -> &ConsumerRecord {
         &self.record
+    }
+
+    fn record_mut(&mut self) -> &mut ConsumerRecord {
+        &mut self.record
     }
 }

@@ -11,22 +11,13 @@ use super::window::{Entry, Window};
 use crate::config::{DRAIN_TIMEOUT, Order, RunConfig};
 use crate::core::backoff::Backoff;
 
-/// With the default backoff, these attempts take about half a minute.
-const ATTEMPTS: u32 = 10;
-
 /// One call of the handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Task {
     pub(crate) window: u64,
     number: u64,
-}
-
-/// A record whose handler has failed.
-pub(crate) struct Failed<T> {
-    pub(crate) item: T,
-    pub(crate) attempts: u32,
-    /// If not, the record stays unfinished until its window is removed.
-    pub(crate) is_retried: bool,
+    /// The number of the calls for this record so far, with this one.
+    pub(crate) attempt: u32,
 }
 
 /// Each list has a window or a record once at most, and the consumer bounds the windows.
@@ -51,7 +42,8 @@ pub(crate) struct Scheduler<T> {
     changed: Vec<u64>,
     /// The removed windows that had handlers. The host drops those before it starts or polls any handler.
     pub(crate) cancelled: Vec<u64>,
-    is_stopping: bool,
+    /// The time at which the stop began.
+    stopping: Option<Instant>,
 }
 
 impl<T: Item> Scheduler<T> {
@@ -71,7 +63,7 @@ impl<T: Item> Scheduler<T> {
             resting: BTreeMap::new(),
             changed: Vec::new(),
             cancelled: Vec::new(),
-            is_stopping: false,
+            stopping: None,
         }
     }
 
@@ -88,16 +80,34 @@ impl<T: Item> Scheduler<T> {
                 window.limit = 0;
             }
         }
+        if self.stopping.is_some_and(|since| since.after(self.stop_timeout() / 2) <= now) {
+            self.windows.values_mut().for_each(|window| window.limit = 0);
+        }
+    }
+
+    fn stop_timeout(&self) -> Duration {
+        self.config.stop_timeout.unwrap_or(self.drain_timeout)
+    }
+
+    fn stop_deadline(&self) -> Instant {
+        match self.stopping {
+            Some(since) if !self.windows.is_empty() => since.after(self.stop_timeout()),
+            _ => Instant::NEVER,
+        }
     }
 
     pub(crate) fn deadline(&self) -> Instant {
         let retry = self.retries.first().map_or(Instant::NEVER, |(at, _)| *at);
-        let retry = self.resting.values().copied().fold(retry, Instant::min);
+        let retry = self.resting.values().copied().fold(retry.min(self.stop_deadline()), Instant::min);
         self.closing.values().map(|since| since.after(self.drain_timeout)).fold(retry, Instant::min)
     }
 
     pub(crate) fn window(&self, id: u64) -> Option<&Window<T>> {
         self.windows.get(&id)
+    }
+
+    pub(crate) fn item(&self, task: Task) -> Option<&T> {
+        self.windows.get(&task.window)?.item(task.number)
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {
@@ -132,7 +142,12 @@ impl<T: Item> Scheduler<T> {
                 window.running += 1;
                 self.running += 1;
                 window.line_up(id, &mut self.turns);
-                return Some((Task { window: id, number }, window.entry(number)?.item.clone()));
+                if window.is_starved() && !std::mem::replace(&mut window.is_changed, true) {
+                    self.changed.push(id);
+                }
+                let entry = window.entry(number)?;
+                let task = Task { window: id, number, attempt: entry.failures.saturating_add(1) };
+                return Some((task, entry.item.clone()));
             }
         }
         None
@@ -149,20 +164,21 @@ impl<T: Item> Scheduler<T> {
         }
     }
 
-    /// A record that waits for its retry holds up its successors, but occupies no handler.
-    pub(crate) fn failed(&mut self, now: Instant, task: Task, is_permanent: bool) -> Option<Failed<T>> {
-        let window = self.windows.get_mut(&task.window)?;
+    /// A record that waits for its retry holds up its successors, but occupies no handler. Returns whether there is a
+    /// retry. If not, the record stays unfinished until its window is removed.
+    pub(crate) fn failed(&mut self, now: Instant, task: Task, is_permanent: bool) -> bool {
+        let Some(window) = self.windows.get_mut(&task.window) else { return false };
         window.running -= 1;
         self.running -= 1;
         window.line_up(task.window, &mut self.turns);
-        let entry = window.entry(task.number)?;
+        let Some(entry) = window.entry(task.number) else { return false };
         let pause = self.random.backoff(self.config.backoff, self.config.backoff_max, entry.failures);
-        entry.failures += 1;
-        let is_retried = !is_permanent && entry.failures < self.config.attempts.unwrap_or(ATTEMPTS);
+        entry.failures = task.attempt;
+        let is_retried = !self.config.is_last(task.attempt, is_permanent);
         if is_retried {
             self.retries.insert((now.after(pause), task));
         }
-        Some(Failed { item: entry.item.clone(), attempts: entry.failures, is_retried })
+        is_retried
     }
 
     /// Keeps the window of a failed job for a backoff. It grows fourfold with each delivery, since a job has few.
@@ -177,13 +193,16 @@ impl<T: Item> Scheduler<T> {
         self.resting.len() + self.retries.len()
     }
 
-    /// Returns the windows that have finished records since the last call, and the closing ones.
+    /// Returns the windows that have finished records or need further ones since the last call, and those that end.
     pub(crate) fn take_changed(&mut self) -> Vec<u64> {
         let mut ids = std::mem::take(&mut self.changed);
         for id in &ids {
             self.windows.get_mut(id).into_iter().for_each(|window| window.is_changed = false);
         }
         ids.extend(self.closing.keys());
+        if self.is_stopping() {
+            ids.extend(self.windows.keys());
+        }
         ids
     }
 
@@ -196,26 +215,42 @@ impl<T: Item> Scheduler<T> {
         }
     }
 
-    /// Closes all windows. The consumer must add no further records.
+    /// Undoes [`Self::close`], and pauses the window. Its running handlers go on.
+    pub(crate) fn suspend(&mut self, id: u64) {
+        self.closing.remove(&id);
+        if let Some(window) = self.windows.get_mut(&id) {
+            window.is_paused = true;
+            if self.stopping.is_none() {
+                window.limit = u64::MAX;
+            }
+        }
+    }
+
+    /// Ends all windows like [`Self::close`], within the stop's own time. The consumer must add no further records.
     pub(crate) fn stop(&mut self) {
-        self.is_stopping = true;
-        self.ids().into_iter().for_each(|id| self.close(id));
+        self.stopping.get_or_insert(self.now);
+        self.windows.values_mut().for_each(|window| window.limit = window.limit.min(window.reached));
     }
 
     pub(crate) const fn is_stopping(&self) -> bool {
-        self.is_stopping
+        self.stopping.is_some()
     }
 
     pub(crate) fn has_stopped(&self) -> bool {
-        self.is_stopping && self.windows.is_empty()
+        self.is_stopping() && self.windows.is_empty()
     }
 
-    /// Whether to remove the window: its records are done, it has rested, or it closes and has no work or no time left.
+    /// Whether to remove the window: its records are done, it has rested, or a stop leaves it no work or no time.
     pub(crate) fn is_over(&self, id: u64) -> bool {
         let Some(window) = self.windows.get(&id).filter(|window| window.first().is_some()) else { return true };
-        let is_idle = window.running == 0 && !window.can_start();
         self.resting.get(&id).is_some_and(|until| *until <= self.now)
-            || self.closing.get(&id).is_some_and(|since| is_idle || since.after(self.drain_timeout) <= self.now)
+            || (self.is_stopping() && (window.is_idle() || self.stop_deadline() <= self.now))
+    }
+
+    /// Whether the window closes, and has no work or no time left.
+    pub(crate) fn has_drained(&self, id: u64) -> bool {
+        let Some(since) = self.closing.get(&id) else { return false };
+        self.windows.get(&id).is_none_or(Window::is_idle) || since.after(self.drain_timeout) <= self.now
     }
 
     /// Forgets the window, and cancels its handlers.

@@ -45,6 +45,8 @@ fn walk(seed: u64) {
             0 if is_rough => scheduler.close(id),
             1 if is_rough => lost = Some(id),
             2..5 if scheduler.window(id).is_some() => scheduler.pause(id, is_rough && random.below(3) == 0),
+            15 | 16 if scheduler.window(id).is_some() => _ = scheduler.change(id, |window| window.forget_done(2, 1000)),
+            17 if is_rough => scheduler.suspend(id),
             5..15 if *position < RECORDS => scheduler.change(id, |window| {
                 while *position < RECORDS && window.is_below(8, usize::MAX) {
                     window.push(record(id, *position));
@@ -54,7 +56,7 @@ fn walk(seed: u64) {
             dice if !running.is_empty() => {
                 let (task, offset) = running.swap_remove(random.below(running.len()));
                 if dice % 5 == 0 {
-                    assert!(scheduler.failed(now, task, false).unwrap().is_retried, "seed {seed}");
+                    assert!(scheduler.failed(now, task, false), "seed {seed}");
                 } else {
                     assert!(done.insert((task.window, offset)), "seed {seed}: a record has succeeded twice");
                     scheduler.succeeded(task);
@@ -66,7 +68,7 @@ fn walk(seed: u64) {
             let first = scheduler.window(id).and_then(|window| window.first());
             let commit = first.map_or(positions[id as usize], |record| record.offset);
             assert_eq!(done.range((id, 0)..(id, commit)).count() as i64, commit, "seed {seed}: a commit skips");
-            if scheduler.is_over(id) || lost == Some(id) {
+            if scheduler.is_over(id) || scheduler.has_drained(id) || lost == Some(id) {
                 scheduler.remove(id);
                 positions[id as usize] = commit;
                 done.retain(|it| it.0 != id || it.1 < commit);
@@ -97,12 +99,13 @@ fn order_holds_and_nothing_is_skipped() {
 fn a_record_is_retried_after_its_backoff_and_stays_unfinished_at_the_end() {
     let mut scheduler = filled(RunConfig::default().attempts(2), &[0, 1]);
     let (task, _) = scheduler.start().unwrap();
-    assert!(scheduler.failed(Instant::ZERO, task, false).unwrap().is_retried);
+    assert!(scheduler.failed(Instant::ZERO, task, false));
     scheduler.advance(Instant::from_micros(79_000));
     assert!(scheduler.start().is_none());
     scheduler.advance(scheduler.deadline());
-    assert_eq!(scheduler.start().unwrap().0, task);
-    assert!(!scheduler.failed(Instant::ZERO, task, false).unwrap().is_retried);
+    let (task, record) = scheduler.start().unwrap();
+    assert_eq!((record.offset, task.attempt), (0, 2));
+    assert!(!scheduler.failed(Instant::ZERO, task, false));
     assert!(scheduler.start().is_none());
     assert_eq!(scheduler.window(0).unwrap().first().unwrap().offset, 0);
 }
@@ -115,6 +118,17 @@ fn a_hung_partition_leaves_handlers_to_others_and_is_cancelled_after_the_drain_t
     scheduler.change(1, |window| window.push(record(1, 0)));
     assert_eq!(scheduler.start().unwrap().0.window, 1);
     scheduler.close(0);
+    assert!(!scheduler.has_drained(0));
+    scheduler.advance(scheduler.deadline());
+    assert!(scheduler.has_drained(0));
+}
+
+#[test]
+fn a_stop_has_its_own_time() {
+    let mut scheduler = filled(RunConfig::default().stop_timeout(Duration::from_secs(60)), &[0, 1]);
+    scheduler.start().unwrap();
+    scheduler.stop();
+    scheduler.advance(Instant::from_micros(59_000_000));
     assert!(!scheduler.is_over(0));
     scheduler.advance(scheduler.deadline());
     assert!(scheduler.is_over(0));
@@ -139,7 +153,7 @@ fn a_failed_job_rests_longer_with_each_delivery_but_not_beyond_a_stop() {
     for (deliveries, micros, stops) in [(1, 79_000, false), (4, 5_000_000, false), (i16::MAX, 7_000_000, true)] {
         let mut scheduler = filled(RunConfig::default().attempts(1), &[0]);
         let (task, _) = scheduler.start().unwrap();
-        assert!(!scheduler.failed(Instant::ZERO, task, false).unwrap().is_retried);
+        assert!(!scheduler.failed(Instant::ZERO, task, false));
         scheduler.rest(0, deliveries);
         scheduler.advance(Instant::from_micros(micros));
         assert!(!scheduler.is_over(0) && scheduler.start().is_none());

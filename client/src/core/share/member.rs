@@ -219,8 +219,22 @@ impl ShareCore {
         {
             // The sessions do not depend on the membership, so the records in hand can still be acknowledged.
             self.member.begin(Some(JOIN_EPOCH));
-        } else if !error.is_retriable() {
+        } else if error.is_retriable() {
+            self.cluster.note_retry(now, &error);
+        } else {
             self.report(error);
         }
+    }
+
+    /// Returns what keeps the member from getting jobs at present, although no poll returns it.
+    pub(crate) fn trouble(&self, now: Instant) -> Option<ClientError> {
+        if self.member.is_out() {
+            return None;
+        }
+        let mut partitions = self.assigned().filter_map(|(_, partition)| partition);
+        self.cluster
+            .trouble(now, &self.member.topics)
+            .or_else(|| self.cluster.coordinator_error())
+            .or_else(|| partitions.find_map(|it| self.cluster.leader_error(&it.topic, it.partition)))
     }
 }

@@ -69,12 +69,15 @@ impl ShareCore {
             )
         );
         if !is_of_session {
-            self.retry_or_report(error);
+            self.retry_or_report(now, error);
+        } else if error.code() == Some(ErrorCode::ShareSessionLimitReached) {
+            self.cluster.note_retry(now, &error);
         }
     }
 
-    fn retry_or_report(&mut self, error: ClientError) {
+    fn retry_or_report(&mut self, now: Instant, error: ClientError) {
         if error.is_retriable() {
+            self.cluster.note_retry(now, &error);
             self.cluster.metadata.invalidate();
         } else {
             self.report(error);
@@ -130,7 +133,7 @@ impl ShareCore {
                     self.pauses.entry(key).or_default().extend(now, &mut self.cluster);
                     let hint = &row.current_leader;
                     self.cluster.metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
-                    self.retry_or_report(error.on_topic(&partition.topic));
+                    self.retry_or_report(now, error.on_topic(&partition.topic));
                 } else if !self.is_leaving {
                     session.queued.extend(self.take_records(now, origin, partition, row));
                 }

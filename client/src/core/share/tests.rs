@@ -352,7 +352,7 @@ fn a_failed_job_leaves_its_handler_to_the_next_one() {
             stage.core.lend(now, &mut scheduler).unwrap();
             let (task, job) = scheduler.start().unwrap();
             assert_eq!((job.offset, stage.core.room()), (offset, 0));
-            if !scheduler.failed(now.instant, task, false).unwrap().is_retried {
+            if !scheduler.failed(now.instant, task, false) {
                 scheduler.rest(task.window, 1);
             }
         }

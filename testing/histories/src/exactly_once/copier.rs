@@ -114,7 +114,7 @@ async fn write(
         let empty = ProducerRecord::to(topic.as_str());
         for record in records {
             let value = if is_doomed { Some(Bytes::from_static(DOOMED)) } else { record.value.clone() };
-            producer.send(ProducerRecord { key: record.key.clone(), value, ..empty.clone() }).await?;
+            drop(producer.send(ProducerRecord { key: record.key.clone(), value, ..empty.clone() }).await?);
         }
     }
     producer.send_offsets(consumer.group_offsets()?).await?;

@@ -153,6 +153,7 @@ impl ConsumerCore {
         if !is_removed && !may_pass && !error.is_retriable() {
             return self.end_membership(error);
         }
+        self.cluster.note_retry(now, &error);
         group.next_heartbeat = now.after(self.config.client.retry_backoff);
         if coordinator_moved(&error) {
             self.cluster.forget_coordinator(&group.id);

@@ -18,7 +18,7 @@ mod responses;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use millrace_types::{TransactionFlow, TransactionOutcome};
+use millrace_types::{Instant, TransactionFlow, TransactionOutcome};
 use uuid::Uuid;
 
 use super::accumulator::QueueIndex;
@@ -67,6 +67,8 @@ enum Step {
 /// The progress of one transaction.
 #[derive(Debug, Default)]
 struct Progress {
+    /// About the time at which the coordinator has opened the transaction.
+    opened: Option<Instant>,
     /// The partitions that the coordinator has added to the transaction. Only version 1 of the protocol needs them.
     partitions: BTreeSet<QueueIndex>,
     /// The groups that the coordinator has added to the transaction. Only version 1 of the protocol needs them.

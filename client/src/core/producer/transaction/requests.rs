@@ -41,6 +41,9 @@ impl ProducerCore {
         if self.fatal.is_some() {
             return;
         }
+        if let Some(transactions) = self.transactions.as_mut().filter(|it| it.progress.may_be_open) {
+            transactions.progress.opened.get_or_insert(now);
+        }
         let Some(transactions) = &self.transactions else { return };
         if transactions.call.is_some() {
             return;

@@ -103,6 +103,11 @@ impl ProducerCore {
             let may_arrive = !matches!(error, ClientError::Broker { .. });
             transactions.part_failed(error, may_arrive);
         } else {
+            // The coordinator aborts an expired transaction by fencing its producer, and does not say so.
+            let expires = transactions.progress.opened.map(|opened| opened.after(transactions.config.timeout));
+            let has_expired = expires.is_some_and(|expires| expires <= now) && !error.is_unauthorized();
+            let what = "the transaction (transaction.timeout.ms)";
+            let error = if has_expired { ClientError::timeout(what, Some(error)) } else { error };
             self.fail_everything(now, &ClientError::ProducerFailed { cause: Box::new(error) });
         }
     }
