@@ -4,6 +4,7 @@ use clap::{Parser, Subcommand};
 use millrace_histories::exactly_once::{Copier, ExactlyOnce};
 use millrace_histories::history::History;
 
+use crate::capacity::Capacity;
 use crate::clients::Clients;
 use crate::compare::Compare;
 use crate::crash::Crash;
@@ -18,9 +19,21 @@ use crate::scenario::{Commits, Compaction, Rebalance, Scenario, Transactions};
 use crate::suite::Suite;
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
 
+/// The list of commands has only those that most users need.
+const AFTER_HELP: &str = "\
+Examples:
+  millrace-bench produce --bootstrap 127.0.0.1:9092 --record-size 1KiB
+  millrace-bench capacity --p99 20ms --html capacity.html
+  millrace-bench compare 127.0.0.1:19092 127.0.0.1:9092 end-to-end --rate 5000
+
+Further commands, which `millrace-bench help COMMAND` describes:
+  for any cluster:             rebalance, compaction, exactly-once, neighbour
+  with brokers of their own:   clients, crash, growth, history, membership
+  without a cluster:           openmessaging-check, relay, cipher";
+
 /// Load generator for any cluster that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
-#[command(name = "millrace-bench", version, about)]
+#[command(name = "millrace-bench", version, about, after_help = AFTER_HELP)]
 pub(crate) struct Cli {
     /// The command to run.
     #[command(subcommand)]
@@ -34,6 +47,8 @@ pub(crate) enum Command {
     Run(Box<Single>),
     /// One workload against two clusters in turn.
     Compare(Box<Compare>),
+    /// A search for the highest rate within a latency.
+    Capacity(Box<Capacity>),
     /// Several shapes of traffic against one cluster, or two in turn.
     Suite(Box<Suite>),
     /// Time without acknowledgements after a leader has failed.
@@ -68,47 +83,63 @@ enum Subcommands {
     Consume(Invocation<Consume>),
     /// Produce at a rate, and measure the time until each record is consumed.
     EndToEnd(Invocation<EndToEnd>),
-    /// Run a workload file of the OpenMessaging Benchmark, and verify that each group gets each record.
-    #[command(name = "openmessaging")]
-    OpenMessaging(Box<Invocation<OpenMessaging>>),
-    /// Load and check workload files of the OpenMessaging Benchmark, without a cluster.
-    #[command(name = "openmessaging-check")]
-    Check(Check),
-    /// Commit offsets as fast as the cluster accepts them.
-    Commits(Invocation<Commits>),
-    /// Commit transactions as fast as the cluster accepts them.
-    Transactions(Invocation<Transactions>),
-    /// Let a member of each of many groups die, and measure the time until its partitions have new owners.
-    Rebalance(Invocation<Rebalance>),
-    /// Fill a topic, let the brokers compact it, and check that exactly the last value of each key is left.
-    Compaction(Invocation<Compaction>),
-    /// Copy a topic in transactions while the copiers are killed, and check that each record arrives once.
-    ExactlyOnce(Invocation<ExactlyOnce>),
-    /// Measure the latency of a small producer alone, and beside a greedy one with and without a quota.
-    Neighbour(Box<Neighbour>),
-    /// Forward TCP and UDP with a delay, to put a distance between brokers on one machine.
-    Relay(Relay),
-    /// Measure the seconds in which one thread encrypts a GB with AES-GCM.
-    Cipher,
-    /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
-    Crash(Box<Crash>),
-    #[command(hide = true)]
-    Copier(Copier),
+    /// Find the highest rate that stays within a given p99.
+    #[command(
+        after_help = "Example:\n  millrace-bench capacity --p99 20ms --replication-factor 3 --html capacity.html"
+    )]
+    Capacity(Box<Capacity>),
     /// Run one workload against two clusters in alternating order (A B, B A, ...), and show medians, spread and ratios.
     Compare(Box<Compare>),
     /// Run the usual shapes of traffic against one cluster, or two in alternating order, and write one report.
     Suite(Box<Suite>),
+    /// Run a workload file of the OpenMessaging Benchmark, and verify that each group gets each record.
+    #[command(name = "openmessaging")]
+    OpenMessaging(Box<Invocation<OpenMessaging>>),
+    /// Commit offsets as fast as the cluster accepts them.
+    Commits(Invocation<Commits>),
+    /// Commit transactions as fast as the cluster accepts them.
+    Transactions(Invocation<Transactions>),
     /// Start brokers, stop or kill the leader of a partition repeatedly, and measure how long no record is
     /// acknowledged.
     Failover(Box<Failover>),
+    /// Load and check workload files of the OpenMessaging Benchmark, without a cluster.
+    #[command(name = "openmessaging-check", hide = true)]
+    Check(Check),
+    /// Let a member of each of many groups die, and measure the time until its partitions have new owners.
+    #[command(hide = true)]
+    Rebalance(Invocation<Rebalance>),
+    /// Fill a topic, let the brokers compact it, and check that exactly the last value of each key is left.
+    #[command(hide = true)]
+    Compaction(Invocation<Compaction>),
+    /// Copy a topic in transactions while the copiers are killed, and check that each record arrives once.
+    #[command(hide = true)]
+    ExactlyOnce(Invocation<ExactlyOnce>),
+    /// Measure the latency of a small producer alone, and beside a greedy one with and without a quota.
+    #[command(hide = true)]
+    Neighbour(Box<Neighbour>),
+    /// Forward TCP and UDP with a delay, to put a distance between brokers on one machine.
+    #[command(hide = true)]
+    Relay(Relay),
+    /// Measure the seconds in which one thread encrypts a GB with AES-GCM.
+    #[command(hide = true)]
+    Cipher,
+    /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
+    #[command(hide = true)]
+    Crash(Box<Crash>),
+    #[command(hide = true)]
+    Copier(Copier),
     /// Start three brokers, stop or kill the leader, and measure how long Java, librdkafka, franz-go and others get no
     /// acknowledgement.
+    #[command(hide = true)]
     Clients(Box<Clients>),
     /// Start a broker, run several jobs at two sizes each, and show how their time, memory and log lines grow.
+    #[command(hide = true)]
     Growth(Box<Growth>),
     /// Record the answers that clients get while brokers, networks and disks fail, and check that they are consistent.
+    #[command(hide = true)]
     History(Box<History>),
     /// Start brokers, let them join, leave and die, and measure the pauses of producers and the time to create a topic.
+    #[command(hide = true)]
     Membership(Box<Membership>),
 }
 
@@ -133,6 +164,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Crash(crash) => Self::Crash(crash),
             Subcommands::Copier(copier) => Self::Copier(copier),
             Subcommands::Compare(compare) => Self::Compare(compare),
+            Subcommands::Capacity(capacity) => Self::Capacity(capacity),
             Subcommands::Suite(suite) => Self::Suite(suite),
             Subcommands::Failover(failover) => Self::Failover(failover),
             Subcommands::Clients(clients) => Self::Clients(clients),
@@ -188,6 +220,23 @@ mod tests {
     #[test]
     fn clap_accepts_the_definition_of_the_command_line() {
         <Cli as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_names_every_command() {
+        let command = <Cli as clap::CommandFactory>::command();
+        let hidden = command.get_subcommands().filter(|one| one.is_hide_set()).map(clap::Command::get_name);
+        let unnamed: Vec<&str> = hidden.filter(|name| !AFTER_HELP.contains(name)).collect();
+        assert_eq!(unnamed, ["copier"]);
+    }
+
+    #[test]
+    fn sizes_take_units() {
+        let run = single("consume --record-size 1KiB --batch-size 1MB --fill-mib 2GiB --fetch-bytes 4mib");
+        let Workload::Consume(Consume { load, fill_mib, fetch_bytes, .. }) = run.workload else {
+            panic!("no consumer")
+        };
+        assert_eq!((load.record_size, load.batch_size, fill_mib, fetch_bytes), (1024, 1_000_000, 2048, 4 << 20));
     }
 
     #[test]

@@ -3,8 +3,10 @@
 
 mod options;
 
+use std::collections::BTreeSet;
+
 use millrace_driver::error::BenchError;
-use millrace_driver::stats::Ratio;
+use millrace_driver::stats::{Ratio, VERDICT_RUNS_MIN, Verdict};
 use serde::Serialize;
 
 use crate::run::{self, RunResult};
@@ -22,6 +24,10 @@ pub(crate) struct Comparison {
     pub(crate) reps: u32,
     /// The compared measurements, the most important first.
     pub(crate) figures: Vec<Figure>,
+    /// The ways in which the settings of the clusters have differed.
+    pub(crate) differences: Vec<String>,
+    /// The warnings of all runs, each after the name of its cluster.
+    pub(crate) warnings: BTreeSet<String>,
 }
 
 /// One measurement, such as throughput, compared between the two clusters.
@@ -33,6 +39,8 @@ pub(crate) struct Figure {
     pub(crate) lower_is_better: bool,
     /// Median and spread for each cluster, and the ratio between the two.
     pub(crate) ratio: Ratio,
+    /// How the second cluster does. It is unclear with too few runs, and if a cluster has missed a fixed rate.
+    pub(crate) verdict: Verdict,
 }
 
 /// Extracts one measurement, such as throughput, from the result of a run.
@@ -118,7 +126,15 @@ pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
         }
     }
     let rounds = &compare.rounds;
-    Comparison { a: rounds.label_a.clone(), b: rounds.label_b.clone(), reps: rounds.reps, figures }
+    let warnings = runs.iter().flat_map(|run| run.warnings.iter().map(|text| format!("{}: {text}", run.label)));
+    Comparison {
+        a: rounds.label_a.clone(),
+        b: rounds.label_b.clone(),
+        reps: rounds.reps,
+        figures,
+        differences: crate::settings::differences(runs),
+        warnings: warnings.collect(),
+    }
 }
 
 /// Compares one measurement between the two clusters. Returns `None` if any run lacks that measurement.
@@ -131,7 +147,10 @@ fn figure(
 ) -> Option<Figure> {
     let values = |runs: &[&RunResult]| runs.iter().map(|run| read(run)).collect::<Option<Vec<f64>>>();
     let ratio = Ratio::of(&values(a)?, &values(b)?)?;
-    Some(Figure { name: name.to_owned(), lower_is_better, ratio })
+    // A cluster that has missed the rate has had another load.
+    let is_fair = a.len() >= VERDICT_RUNS_MIN && a.iter().chain(b).all(|run| run.missed_rate().is_none());
+    let verdict = if is_fair { Verdict::of(ratio.a, ratio.b, lower_is_better) } else { Verdict::Unclear };
+    Some(Figure { name: name.to_owned(), lower_is_better, ratio, verdict })
 }
 
 #[cfg(test)]
@@ -169,6 +188,25 @@ mod tests {
             let targets = compare.rounds.targets("a:1", Some("b:1"));
             let files: Vec<_> = targets.iter().map(|target| target.client_config.as_ref()?.to_str()).collect();
             assert_eq!(files, expected);
+        }
+    }
+
+    #[test]
+    fn a_missed_rate_and_unlike_flushing_stand_beside_the_ratios() {
+        let cli = Cli::parse_from(["millrace-bench", "compare", "a:1", "b:1", "produce", "--rate", "2000"]);
+        let Command::Compare(compare) = cli.command else { panic!("no comparison") };
+        let mut runs = [10.0, 20.0, 10.0, 20.0, 10.0, 20.0].map(sample).to_vec();
+        assert_eq!(summarize(&runs, &compare).figures[0].verdict, Verdict::Better);
+        for (run, flush) in runs.iter_mut().zip(["9", "1"]) {
+            run.workload = compare.workload.clone();
+            run.settings.insert("flush.messages".to_owned(), flush.to_owned());
+        }
+        let comparison = summarize(&runs, &compare);
+        assert_eq!(comparison.figures[0].verdict, Verdict::Unclear);
+        let report = crate::report::Report::new(runs, Some(comparison), None);
+        for form in [crate::report::text::render(&report), crate::report::html::render(&report)] {
+            let (_, table) = form.split_once("compared with").unwrap();
+            assert!(["unclear", "before the flush", "a doubt"].iter().all(|part| table.contains(part)), "{table}");
         }
     }
 

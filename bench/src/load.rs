@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use millrace_driver::parse::{millis, seconds};
+use millrace_driver::parse::{bytes, millis, seconds};
 use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
 
@@ -14,11 +14,11 @@ pub(crate) struct Load {
     #[command(flatten)]
     #[serde(flatten)]
     pub(crate) topic: TopicOptions,
-    /// Bytes of a record's value.
-    #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
+    /// Size of a record's value, as `100` or `1KiB`.
+    #[arg(long, default_value_t = 1024, value_parser = bytes(1..=64 << 20))]
     pub(crate) record_size: u32,
-    /// Bytes of records in one batch before compression.
-    #[arg(long, default_value_t = 65_536, value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
+    /// Size of the records in one batch before compression.
+    #[arg(long, default_value_t = 65_536, value_parser = bytes(1..=64 << 20))]
     pub(crate) batch_size: u32,
     /// Compression of batches.
     #[arg(long, value_enum, default_value_t = Codec::None)]

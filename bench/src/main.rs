@@ -1,5 +1,6 @@
 //! `millrace-bench`, a load generator and benchmark for clusters that speak the Kafka protocol.
 
+mod capacity;
 mod cipher;
 mod cli;
 mod clients;
@@ -19,6 +20,7 @@ mod relay;
 mod report;
 mod run;
 mod scenario;
+mod settings;
 mod suite;
 #[cfg(test)]
 mod testing;
@@ -70,6 +72,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::History(options) => return history::run(options),
         Command::Membership(options) => return watched(|| membership::run(options)),
         Command::Neighbour(options) => return watched(|| neighbour::run(options)),
+        Command::Capacity(options) => return capacity::run(options),
         Command::Suite(options) => return suite::run(options),
         Command::Relay(options) => return relay::run(options),
         Command::Check(options) => return openmessaging::check(options),

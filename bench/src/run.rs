@@ -1,6 +1,7 @@
 //! One run: creates the topic, applies the load, and measures the resources used.
 
 mod options;
+mod others;
 mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +11,11 @@ use millrace_driver::clock::{Window, now_ns, unix_ms};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::{Generator, SEND_LAG};
 use millrace_driver::machine;
+use millrace_driver::owned::Change;
 use millrace_driver::process::{self, BrokerUse, Meter};
-use millrace_driver::raw::Cluster;
+use millrace_driver::raw::cluster::{LOG_END, LOG_START, offsets};
+use millrace_driver::raw::settings::{self, Settings};
+use millrace_driver::raw::{Cluster, Connection};
 use millrace_driver::stage::{Killable, Stage};
 use millrace_driver::stats::{LatencySummary, ratio};
 use millrace_driver::stored::{SURPLUS, Stored};
@@ -24,7 +28,8 @@ use crate::progress;
 use crate::scenario::{self, Scenario};
 use crate::workload::{self, BenchTopic, Workload};
 
-pub(crate) use options::{Invocation, Single, Target};
+pub(crate) use options::{ClusterOptions, Invocation, Single, Target};
+use others::Others;
 pub(crate) use replay::REPLAY_RATE;
 use replay::Replay;
 
@@ -32,6 +37,8 @@ use replay::Replay;
 const LEAD_NS: u64 = 200_000_000;
 /// A throughput below this share of the requested rate gets a warning.
 const RATE_KEPT: f64 = 0.9;
+/// A consumer of a smaller topic gets a warning.
+const READ_BYTES_MIN: f64 = 16e6;
 
 /// The result of a run. Byte counts cover only record values. The exception is `consume` with `--client raw`, which
 /// counts whole batches.
@@ -45,6 +52,8 @@ pub(crate) struct RunResult {
     pub(crate) name: &'static str,
     /// The workload with all settings.
     pub(crate) workload: Workload,
+    /// The settings that were in effect, as the cluster has told them.
+    pub(crate) settings: Settings,
     /// When the run started, in milliseconds since the Unix epoch.
     pub(crate) started_unix_ms: i64,
     /// Length of the measurement window, in seconds.
@@ -78,11 +87,28 @@ pub(crate) struct RunResult {
     pub(crate) client_cpu_s: f64,
     /// CPU seconds stolen by the hypervisor.
     pub(crate) stolen_s: Option<f64>,
+    /// The share of the machine's CPU time that other programs took during the whole run, from 0 to 1.
+    pub(crate) others_cpu_share: Option<f64>,
     /// Records and bytes of each second since the start, including the warm-up.
     pub(crate) timeline: Vec<(u64, u64)>,
 }
 
 impl RunResult {
+    /// Returns the latency that the workload's user waits for, and its name.
+    pub(crate) fn main_latency(&self) -> Option<(&'static str, &LatencySummary)> {
+        let kind = match self.workload {
+            Workload::EndToEnd(_) => "end to end",
+            _ => self.latencies.keys().next()?,
+        };
+        Some((kind, self.latencies.get(kind)?))
+    }
+
+    /// Returns the share of a fixed rate that the run has reached, if it has missed that rate.
+    pub(crate) fn missed_rate(&self) -> Option<f64> {
+        let wanted = self.workload.rate()? * self.seconds;
+        ((self.records as f64) < (RATE_KEPT * wanted).floor()).then(|| self.records as f64 / wanted)
+    }
+
     /// Voluntary context switches of all threads of the brokers, per record.
     pub(crate) fn wake_ups_per_record(&self) -> Option<f64> {
         ratio(self.broker.as_ref()?.wake_ups as f64, self.records as f64)
@@ -122,6 +148,26 @@ pub(crate) fn run_killing(
     brokers: Option<&mut dyn Killable>,
 ) -> Result<RunResult, BenchError> {
     target.select()?;
+    // Restarted brokers and copiers would count as other programs.
+    let has_children = brokers.is_some() || matches!(workload, Workload::Scenario(Scenario::ExactlyOnce(_)));
+    let pids = target.processes()?;
+    let others = (!has_children).then(|| Others::watch(&pids));
+    let mut run = run_on_topic(target, workload, quiet, brokers)?;
+    run.others_cpu_share = others.and_then(Others::share);
+    run.warnings.extend(run.others_cpu_share.and_then(|share| others::warning(share, !pids.is_empty())));
+    // Requests can leave on time while the cluster stalls, so the send lag alone does not show a missed rate.
+    if let Some(share) = run.missed_rate() {
+        run.warnings.insert(format!("the throughput is only {:.0} % of the requested rate", 100.0 * share));
+    }
+    Ok(run)
+}
+
+fn run_on_topic(
+    target: &Target,
+    workload: &Workload,
+    quiet: bool,
+    brokers: Option<&mut dyn Killable>,
+) -> Result<RunResult, BenchError> {
     let started_unix_ms = unix_ms();
     let name = format!("millrace-bench-{started_unix_ms}-{}", std::process::id());
     if let Workload::OpenMessaging(options) = workload {
@@ -132,10 +178,10 @@ pub(crate) fn run_killing(
     let mut cluster = Cluster::open(&target.bootstrap)?;
     let topic = options.topic.clone().unwrap_or(name);
     let is_new = !cluster.has_topic(&topic)?;
-    if is_new {
-        cluster.create_topic(&topic, options)?;
-    }
+    let create = || cluster.create_topic(&topic, options);
+    let _created = is_new.then(|| Change::topic(&target.bootstrap, &topic, options.keep_topic, create)).transpose()?;
     let leaders = cluster.leaders(&topic)?;
+    let settings = settings::read(&target.bootstrap, &topic)?;
     let bench_topic = BenchTopic { bootstrap: target.bootstrap.clone(), topic, leaders };
     let measured = match workload {
         Workload::Scenario(scenario) if scenario.needs_new_topic() && !is_new => {
@@ -144,11 +190,8 @@ pub(crate) fn run_killing(
         Workload::Scenario(scenario) => play(target, scenario, &bench_topic, brokers),
         _ => measure(target, workload, &bench_topic, is_new, quiet),
     };
-    if is_new && !options.keep_topic {
-        Cluster::delete_after_run(&target.bootstrap, &bench_topic.topic);
-    }
     let (tally, outcome, resources) = measured?;
-    Ok(result(target, workload, started_unix_ms, &tally, outcome, resources))
+    Ok(result(target, workload, started_unix_ms, &tally, Outcome { settings, ..outcome }, resources))
 }
 
 /// Runs a scenario. The CPU time of the load generator includes the scenario's preparation and checks.
@@ -218,11 +261,33 @@ fn measure(
         let mut outcome = driving.join().map_err(|_| BenchError::Worker)??;
         let disk = disks.stop(tally.total(), now_ns().saturating_sub(window.start) as f64 / 1e9)?;
         verify(stored.as_ref(), is_new, &tally, &mut outcome);
+        if !writes {
+            outcome.warnings.extend(too_little_data(bench_topic, &tally));
+        }
         if let Some(replaying) = replaying {
             outcome.merge(replaying.join().map_err(|_| BenchError::Worker)??);
         }
         generator.judge(&mut outcome);
         Ok((Arc::clone(&tally), outcome, Resources { disk, ..resources }))
+    })
+}
+
+/// Warns of a topic that a consumer reads so often that the figures describe round trips, and not reading.
+fn too_little_data(bench_topic: &BenchTopic, tally: &Tally) -> Option<String> {
+    let mut stored = 0;
+    for led in &bench_topic.leaders {
+        let mut connection = Connection::open(&led.address).ok()?;
+        let mut sum =
+            |at| offsets(&mut connection, &bench_topic.topic, &led.partitions, at).map(|all| all.values().sum());
+        stored += sum(LOG_END).and_then(|end: i64| Ok(end - sum(LOG_START)?)).ok()?;
+    }
+    let (records, bytes) = tally.total();
+    let size = ratio(bytes as f64, records as f64)? * stored as f64;
+    (size < READ_BYTES_MIN).then(|| {
+        format!(
+            "too little data: the topic has only {stored} records, or {:.1} MB, which were read again and again",
+            size / 1e6
+        )
     })
 }
 
@@ -256,16 +321,12 @@ fn result(
     let latencies: BTreeMap<_, _> = outcome.latencies.iter().map(|(what, all)| (*what, all.summary())).collect();
     let sparse = latencies.iter().filter(|(what, latency)| **what != SEND_LAG && !latency.supports(99.0));
     outcome.warnings.extend(sparse.map(|(what, _)| format!("`{what}` has too few samples for a p99: run longer")));
-    // Requests can leave on time while the cluster stalls, so the send lag alone does not show a missed rate.
-    if let Some(rate) = workload.rate().filter(|rate| (records as f64) < (RATE_KEPT * rate * seconds).floor()) {
-        let share = 100.0 * records as f64 / (rate * seconds);
-        outcome.warnings.insert(format!("the throughput is only {share:.0} % of the requested rate"));
-    }
     RunResult {
         label: target.label.clone(),
         bootstrap: target.bootstrap.clone(),
         name: workload.name(),
         workload: workload.clone(),
+        settings: outcome.settings,
         started_unix_ms,
         seconds,
         records,
@@ -282,6 +343,7 @@ fn result(
         disk: resources.disk,
         client_cpu_s: resources.client_cpu_s,
         stolen_s: resources.stolen_s,
+        others_cpu_share: None,
         timeline: tally.timeline(),
     }
 }

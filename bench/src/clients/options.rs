@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use millrace_driver::parse::report_file;
 use serde::Serialize;
 
 use crate::failover::Action;
@@ -46,7 +47,7 @@ pub(crate) struct Clients {
     #[arg(long, value_name = "FOLDER")]
     pub(crate) logs: Option<PathBuf>,
     /// Write the result as JSON; `-` for standard output instead of the table.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     pub(crate) json: Option<PathBuf>,
     /// Commit of the broker's program. By default, the one that its `--version` prints.
     #[arg(long)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use millrace_driver::brokers::{Brokers, Launch};
 use millrace_driver::error::BenchError;
+use millrace_driver::parse::{bytes, report_file};
 use millrace_driver::values::Values;
 use rustix::process::Signal;
 use serde::Serialize;
@@ -89,7 +90,7 @@ pub(crate) struct Failover {
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) rate: u64,
     /// Bytes of a record's value.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    #[arg(long, default_value_t = 100, value_parser = bytes(1..=1 << 20))]
     pub(crate) record_size: u32,
     /// Seconds of undisturbed load before each trial.
     #[arg(long, default_value = "2", value_parser = millrace_driver::parse::seconds)]
@@ -101,7 +102,7 @@ pub(crate) struct Failover {
     #[arg(long, default_value = "10", value_parser = millrace_driver::parse::millis)]
     pub(crate) retry_backoff: Duration,
     /// Write the result as JSON; `-` for standard output instead of the summary.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     pub(crate) json: Option<PathBuf>,
     /// Do not print single trials.
     #[arg(long, short)]

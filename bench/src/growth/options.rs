@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use millrace_driver::error::BenchError;
+use millrace_driver::parse::report_file;
 use serde::Serialize;
 
 /// A job that is measured at two sizes.
@@ -73,7 +74,7 @@ pub(crate) struct Growth {
     #[arg(long, value_name = "FOLDER")]
     pub(crate) folder: Option<PathBuf>,
     /// Write the result as JSON; `-` for standard output instead of the table.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     pub(crate) json: Option<PathBuf>,
     /// Commit of the broker's program. By default, the one that its `--version` prints.
     #[arg(long)]

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use millrace_driver::error::BenchError;
 use millrace_driver::fleet::Fleet;
+use millrace_driver::parse::report_file;
 use millrace_histories::churn;
 use serde::Serialize;
 
@@ -63,7 +64,7 @@ pub(crate) struct Membership {
     #[arg(long, value_name = "DIRECTORY")]
     folder: Option<PathBuf>,
     /// Write the result as JSON; `-` for standard output instead of the summary.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     json: Option<PathBuf>,
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{key_value, seconds};
+use millrace_driver::parse::{bytes, key_value, report_file, seconds};
 use millrace_driver::security::{self, Settings};
 use millrace_driver::stats::{LatencySummary, Spread};
 use serde::Serialize;
@@ -47,16 +47,16 @@ pub(crate) struct Neighbour {
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     connections: u32,
     /// Bytes of each batch of the greedy client.
-    #[arg(long, default_value_t = 65_536, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 65_536, value_parser = bytes(1..=1_000_000))]
     batch_size: u32,
     /// The greedy client's producer_byte_rate, in bytes per second.
-    #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
+    #[arg(long, default_value_t = 10_000_000, value_parser = bytes(1_000..=u32::MAX))]
     quota: u32,
     /// Setting of the created topics, as in `flush.messages=1`; may be repeated.
     #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = key_value)]
     topic_config: Vec<(String, String)>,
     /// Write the result as JSON; `-` for standard output instead of the summary.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     json: Option<PathBuf>,
 }
 

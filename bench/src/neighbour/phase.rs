@@ -9,6 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use millrace_client::record::{BatchBuilder, RecordFields};
 use millrace_driver::clock::{self, Window, now_ns};
 use millrace_driver::error::BenchError;
+use millrace_driver::owned::Change;
 use millrace_driver::raw::{Cluster, Connection, Led};
 use millrace_driver::security::Settings;
 use millrace_driver::stats::Latencies;
@@ -34,21 +35,29 @@ pub(super) fn run(options: &Neighbour, greedy: &Settings, round: u16, beside: Be
     // The name is also the greedy client's id. It is new in each phase, so the broker has no old rate for it.
     let name = format!("millrace-bench-neighbour-{}", clock::unix_ms());
     let mut cluster = Cluster::open(&options.bootstrap)?;
-    cluster.create_plain(&name, PARTITIONS, -1, &options.topic_config)?;
+    let create = || cluster.create_plain(&name, PARTITIONS, -1, &options.topic_config);
+    let _topic = Change::topic(&options.bootstrap, &name, false, create)?;
     let measured = cluster.leaders(&name).and_then(|leaders| {
         let led = leaders.into_iter().max_by_key(|led| led.partitions.len()).ok_or(BenchError::Worker)?;
         if beside != Beside::GreedyWithQuota {
             return measure(options, greedy, &name, &led, beside, WARM_UP);
         }
-        set_quota(&led.address, &name, Some(options.quota))?;
-        let measured = measure(options, greedy, &name, &led, beside, options.settle);
-        let removed = set_quota(&led.address, &name, None);
-        measured.and_then(|measured| removed.map(|()| measured))
+        let _quota = Change::make(|| set_quota(&led.address, &name, Some(options.quota)), remover(&led, &name))?;
+        measure(options, greedy, &name, &led, beside, options.settle)
     });
-    Cluster::delete_after_run(&options.bootstrap, &name);
     let (latencies, bytes) = measured?;
     let greedy_megabytes_per_second = bytes as f64 / 1e6 / options.duration.as_secs_f64();
     Ok(Figure { round, beside, latency: latencies.summary(), greedy_megabytes_per_second })
+}
+
+fn remover(led: &Led, client_id: &str) -> impl FnOnce() + Send + use<> {
+    let address = led.address.clone();
+    let client_id = client_id.to_owned();
+    move || {
+        if let Err(error) = set_quota(&address, &client_id, None) {
+            eprintln!("millrace-bench: cannot remove the quota of the client id {client_id}: {error}");
+        }
+    }
 }
 
 /// Returns the latencies of the small producer, and the acknowledged bytes of the greedy client.

@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use millrace_driver::clock::{now_ns, since};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
+use millrace_driver::owned::Change;
 use millrace_driver::process::{BrokerUse, Meter};
 use millrace_driver::raw::Cluster;
+use millrace_driver::raw::settings::{self, Settings};
 use millrace_driver::stage::{Measured, runtime};
 use millrace_driver::stored::{Stored, UNVERIFIED};
 use rustix::process::{Resource, getrlimit};
@@ -37,20 +39,32 @@ type Results = (Measured, Option<DiskUse>);
 /// Runs a workload on new topics.
 pub(crate) fn run(options: &OpenMessaging, site: &Site<'_>) -> Result<Results, BenchError> {
     let plan = options.plan()?;
-    let mut topics = Vec::new();
-    let results = create(options, &plan, site, &mut topics).and_then(|()| measure(options, plan, site, &topics));
-    if !options.keep_topic && !topics.is_empty() {
-        // The first error ends the deletion, because a stalled broker would cost a timeout for each topic.
-        let delete = |mut cluster: Cluster| topics.iter().try_for_each(|topic| cluster.delete_topic(topic));
-        if let Err(error) = Cluster::open(site.bootstrap).and_then(delete) {
-            eprintln!("millrace-bench: cannot delete the topics {}-* after the run: {error}", site.prefix);
-        }
+    let topics: Vec<String> = (0..plan.file.topics).map(|index| format!("{}-{index}", site.prefix)).collect();
+    let mut created = Vec::new();
+    let results = create(options, &plan, site, &topics, &mut created).and_then(|settings| {
+        let (mut measured, disk) = measure(options, plan, site, &topics)?;
+        measured.outcome.settings = settings;
+        Ok((measured, disk))
+    });
+    // A stalled broker would cost a timeout for each topic.
+    if !options.keep_topic
+        && !created.is_empty()
+        && let Err(error) = Cluster::open(site.bootstrap)
+    {
+        eprintln!("millrace-bench: cannot delete the topics {}-* after the run: {error}", site.prefix);
+        created.into_iter().for_each(Change::keep);
     }
     results
 }
 
-/// Creates the topics. `topics` has the created ones even after an error.
-fn create(options: &OpenMessaging, plan: &Plan, site: &Site<'_>, topics: &mut Vec<String>) -> Result<(), BenchError> {
+/// Creates the topics, and returns the settings of the first. `created` has the created ones even after an error.
+fn create(
+    options: &OpenMessaging,
+    plan: &Plan,
+    site: &Site<'_>,
+    topics: &[String],
+    created: &mut Vec<Change>,
+) -> Result<Settings, BenchError> {
     let mut cluster = Cluster::open(site.bootstrap)?;
     let file = &plan.file;
     // A client connects to its leaders, to a bootstrap address and to its coordinator.
@@ -59,12 +73,13 @@ fn create(options: &OpenMessaging, plan: &Plan, site: &Site<'_>, topics: &mut Ve
     if getrlimit(Resource::Nofile).current.is_some_and(|limit| limit < files) {
         return Err(BenchError::Options(format!("the clients need more open files: run `ulimit -n {files}` first")));
     }
-    for index in 0..file.topics {
-        let name = format!("{}-{index}", site.prefix);
-        cluster.create_plain(&name, file.partitions_per_topic, options.replication_factor, &options.topic_config)?;
-        topics.push(name);
+    for name in topics {
+        let create =
+            || cluster.create_plain(name, file.partitions_per_topic, options.replication_factor, &options.topic_config);
+        created.push(Change::topic(site.bootstrap, name, options.keep_topic, create)?);
     }
-    topics.iter().try_for_each(|topic| cluster.leaders(topic).map(drop))
+    topics.iter().try_for_each(|topic| cluster.leaders(topic).map(drop))?;
+    topics.first().map_or_else(|| Ok(Settings::new()), |first| settings::read(site.bootstrap, first))
 }
 
 fn measure(options: &OpenMessaging, plan: Plan, site: &Site<'_>, topics: &[String]) -> Result<Results, BenchError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{key_value, millis, seconds};
+use millrace_driver::parse::{bytes, key_value, millis, seconds};
 use millrace_driver::stage::Protocol;
 use serde::Serialize;
 
@@ -55,7 +55,7 @@ pub(crate) struct OpenMessaging {
     #[arg(long)]
     pub(super) keep_topic: bool,
     /// Bytes of records in one batch before compression.
-    #[arg(long, default_value_t = 1 << 20, value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
+    #[arg(long, default_value_t = 1 << 20, value_parser = bytes(1..=64 << 20))]
     pub(super) batch_size: u32,
     /// Milliseconds that a producer waits to fill a batch.
     #[arg(long, default_value = "1", value_parser = millis)]

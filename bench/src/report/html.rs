@@ -1,7 +1,7 @@
 //! The report as a self-contained HTML page.
 
 use super::Report;
-use super::svg::{Plot, Series, bars, escape, lines, number, put};
+use super::svg::{Plot, Series, bars, direction, escape, lines, number, put};
 use crate::compare::Comparison;
 use crate::run::RunResult;
 
@@ -21,7 +21,7 @@ pub(crate) fn render(report: &Report) -> String {
     }
     plots(&mut out, &report.runs);
     runs(&mut out, &report.runs);
-    settings(&mut out, &report.runs);
+    settings(&mut out, report.runs.iter().take(if report.comparison.is_some() { 2 } else { 1 }));
     out.push_str("</html>\n");
     out
 }
@@ -61,13 +61,19 @@ fn compare(out: &mut String, comparison: &Comparison) {
         }
         let by = ratio.b_by_a.map_or_else(|| "-".to_owned(), |by| format!("{by:.2}"));
         let pairs = ratio.pairs.map_or_else(|| "-".to_owned(), |(low, high)| format!("{low:.2} to {high:.2}"));
-        put(out, format_args!("<td><b>{by}</b><td>{pairs}\n"));
+        let verdict = figure.verdict.word();
+        put(out, format_args!("<td class=\"{verdict}\">{by}, {verdict}<td>{pairs}\n"));
     }
-    out.push_str("</table>\n<div class=\"plots\">\n");
+    out.push_str("</table>\n");
+    differences(out, &comparison.differences);
+    for warning in &comparison.warnings {
+        put(out, format_args!("<p class=\"fault\">Warning for {}.</p>\n", escape(warning)));
+    }
+    out.push_str("<div class=\"plots\">\n");
     for figure in &comparison.figures {
         let rows = [(&comparison.a, figure.ratio.a), (&comparison.b, figure.ratio.b)];
         let rows = rows.map(|(name, spread)| (name.clone(), spread.median, spread.min, spread.max));
-        out.push_str(&bars(&figure.name, &rows));
+        out.push_str(&bars(&format!("{} ({})", figure.name, direction(figure.lower_is_better)), &rows));
     }
     out.push_str("</div>\n");
 }
@@ -144,10 +150,26 @@ fn runs(out: &mut String, runs: &[RunResult]) {
     out.push_str("</table>\n");
 }
 
-fn settings(out: &mut String, runs: &[RunResult]) {
-    let Some(run) = runs.first() else { return };
-    let text = serde_json::to_string_pretty(&run.workload).unwrap_or_default();
-    put(out, format_args!("<h2>Settings</h2>\n<pre>{}</pre>\n", escape(&text)));
+/// Appends the options of the load, and the settings that the cluster of each of `runs` has told.
+pub(crate) fn settings<'a>(out: &mut String, runs: impl Iterator<Item = &'a RunResult>) {
+    for (index, run) in runs.enumerate() {
+        if index == 0 {
+            let text = serde_json::to_string_pretty(&run.workload).unwrap_or_default();
+            put(out, format_args!("<h2>Settings</h2>\n<pre>{}</pre>\n", escape(&text)));
+        }
+        let lines: Vec<String> = run.settings.iter().map(|(name, value)| format!("{name} = {value}")).collect();
+        put(
+            out,
+            format_args!("<h3>In effect on {}</h3>\n<pre>{}</pre>\n", escape(&run.label), escape(&lines.join("\n"))),
+        );
+    }
+}
+
+/// Appends the ways in which the settings of two clusters differ.
+pub(crate) fn differences(out: &mut String, differences: &[String]) {
+    for difference in differences {
+        put(out, format_args!("<p><b>The clusters differ</b>: {}.</p>\n", escape(difference)));
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 pub(crate) mod html;
 mod json;
 pub(crate) mod svg;
-mod text;
+pub(crate) mod text;
 
 use std::path::Path;
 
@@ -113,6 +113,7 @@ pub(crate) mod tests {
             bootstrap: "127.0.0.1:9092".to_owned(),
             name: "produce",
             workload: single.workload,
+            settings: BTreeMap::new(),
             started_unix_ms: 1,
             seconds: 2.0,
             records: 2_000,
@@ -129,6 +130,7 @@ pub(crate) mod tests {
             disk: None,
             client_cpu_s: 0.5,
             stolen_s: None,
+            others_cpu_share: None,
             timeline: vec![(900, 900_000), (1_100, 1_100_000)],
         }
     }

@@ -8,6 +8,8 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 16.0;
 const TOP: f64 = 34.0;
 const BOTTOM: f64 = 42.0;
+/// A line with more points gets no dots.
+const DOTS_MAX: usize = 32;
 /// Colours that are distinguishable with any kind of colour vision (Okabe and Ito).
 pub(crate) const COLOURS: &[&str] = &["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000"];
 
@@ -43,7 +45,7 @@ pub(crate) fn lines(plot: &Plot<'_>, series: &[Series]) -> String {
     let y = if plot.is_log { Scale::log(low, high, bottom, TOP) } else { Scale::linear(0.0, high, bottom, TOP) };
     let mut out = open(plot.title);
     let x_marks = if plot.x_marks.is_empty() { x.marks() } else { plot.x_marks.clone() };
-    for (value, text) in x_marks {
+    for (value, text) in x_marks.into_iter().filter(|(value, _)| x.has(*value)) {
         let at = x.place(value);
         put(
             &mut out,
@@ -69,13 +71,21 @@ pub(crate) fn lines(plot: &Plot<'_>, series: &[Series]) -> String {
             &mut out,
             format_args!(r#"<polyline fill="none" stroke="{colour}" stroke-width="1.8" points="{}"/>"#, path.join(" ")),
         );
+        // Dots show where a line was measured, and make a single point visible.
+        if line.points.len() <= DOTS_MAX {
+            for (at, value) in &line.points {
+                let cx = x.place(*at);
+                let cy = y.place(*value);
+                put(&mut out, format_args!(r#"<circle cx="{cx:.1}" cy="{cy:.1}" r="2.5" fill="{colour}"/>"#));
+            }
+        }
     }
     legend(&mut out, &names);
     out.push_str("</svg>");
     out
 }
 
-/// Returns a plot of horizontal bars. Each row has name, median, minimum and maximum; a line on the bar shows the
+/// Returns a plot of horizontal bars. Each row has name, median, minimum and maximum; a line below the bar shows the
 /// range.
 pub(crate) fn bars(title: &str, rows: &[(String, f64, f64, f64)]) -> String {
     let high = rows.iter().map(|row| row.3).fold(0.0, f64::max);
@@ -107,14 +117,20 @@ pub(crate) fn bars(title: &str, rows: &[(String, f64, f64, f64)]) -> String {
         put(
             &mut out,
             format_args!(
-                r##"<path d="M{:.1} {middle:.1}H{:.1}" stroke="#222" stroke-width="2"/>"##,
+                r##"<path d="M{:.1} {:.1}H{:.1}" stroke="#222" stroke-width="2"/>"##,
                 x.place(*low),
+                top + 21.0,
                 x.place(*high)
             ),
         );
         put(
             &mut out,
-            format_args!(r#"<text x="{:.1}" y="{:.1}">{}</text>"#, x.place(*high) + 6.0, middle + 4.0, number(*median)),
+            format_args!(
+                r#"<text x="{:.1}" y="{:.1}">{}</text>"#,
+                x.place(*median) + 6.0,
+                middle + 4.0,
+                number(*median)
+            ),
         );
     }
     out.push_str("</svg>");
@@ -143,6 +159,11 @@ impl Scale {
         let low = low.max(1e-3).log10().floor();
         let high = high.max(1e-3).log10().ceil().max(low + 1.0);
         Self { low, high, from, to, is_log: true }
+    }
+
+    /// Whether a linear axis reaches `value`. A mark beyond it would stand at the edge.
+    fn has(&self, value: f64) -> bool {
+        (self.low - 1e-9..=self.high + 1e-9).contains(&value)
     }
 
     fn place(&self, value: f64) -> f64 {
@@ -178,11 +199,16 @@ fn bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
     if low <= high { (low, high) } else { (0.0, 1.0) }
 }
 
+/// Says which values of a figure are better.
+pub(crate) const fn direction(lower_is_better: bool) -> &'static str {
+    if lower_is_better { "lower is better" } else { "higher is better" }
+}
+
 /// Formats a number with about three digits.
 pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 1e6 => format!("{:.3}M", value / 1e6).replace(".000M", "M"),
-        size if size >= 1e4 => format!("{:.0}k", value / 1e3),
+        size if size >= 1e4 => format!("{:.1}k", value / 1e3).replace(".0k", "k"),
         size if size >= 100.0 || value == value.trunc() => format!("{value:.0}"),
         size if size >= 1.0 => format!("{value:.1}"),
         _ => format!("{value:.3}"),
@@ -274,7 +300,17 @@ mod tests {
         let svg = lines(&plot, &series);
         assert_eq!(svg.matches("<polyline").count(), 3);
         assert!(svg.contains("64.0,226.0 624.0,34.0") && svg.contains("T &amp; t") && svg.ends_with("</svg>"));
-        assert_eq!(svg.matches(COLOURS[0]).count(), 3, "two lines and the legend");
+        assert_eq!(svg.matches(COLOURS[0]).count(), 7, "two lines, their dots and the legend");
+    }
+
+    #[test]
+    fn a_number_stands_at_its_place() {
+        let svg = bars("t", &[("A".to_owned(), 10.0, 5.0, 1_000.0)]);
+        assert!(svg.contains(r#"<text x="114.5" y="48.0">10</text>"#), "{svg}");
+        let x_marks = [1.0, 2.0, 3.0].map(|x| (x, format!("mark {x}"))).into();
+        let series = Series { name: "A".to_owned(), points: vec![(0.0, 1.0), (2.0, 1.0)] };
+        let svg = lines(&Plot { title: "t", x_label: "", x_marks, is_log: false }, &[series]);
+        assert!(svg.contains("mark 2") && !svg.contains("mark 3"), "{svg}");
     }
 
     #[test]
@@ -288,6 +324,6 @@ mod tests {
     #[test]
     fn numbers_are_short() {
         let texts = [1_500_000.0, 2_000_000.0, 12_345.0, 123.4, 3.0, 1.25, 0.5].map(number);
-        assert_eq!(texts, ["1.500M", "2M", "12k", "123", "3", "1.2", "0.500"]);
+        assert_eq!(texts, ["1.500M", "2M", "12.3k", "123", "3", "1.2", "0.500"]);
     }
 }

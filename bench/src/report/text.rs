@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::Report;
-use crate::compare::Comparison;
+use crate::compare::{Comparison, Figure};
 use crate::run::RunResult;
 
 /// Returns the summary, with a few lines for each run.
@@ -24,6 +24,7 @@ pub(crate) fn render(report: &Report) -> String {
 fn describe(out: &mut String, run: &RunResult) {
     let rate = format!("{:.1} MB/s, {:.0} records/s", run.mb_per_s, run.records_per_s);
     line(out, format_args!("{} {}: {rate} over {:.1} s", run.label, run.name, run.seconds));
+    line(out, format_args!("  settings: {}", crate::settings::summary(&run.settings)));
     for (name, figure) in &run.figures {
         line(out, format_args!("  {name}: {}", (figure.value * 100.0).round() / 100.0));
     }
@@ -45,7 +46,9 @@ fn describe(out: &mut String, run: &RunResult) {
         line(out, format_args!("  broker: {cpu}; {memory}"));
     }
     let stolen = run.stolen_s.unwrap_or(0.0);
-    line(out, format_args!("  client: {:.2} CPU s; stolen by the hypervisor: {stolen:.2} s", run.client_cpu_s));
+    let others = run.others_cpu_share.map(|share| format!("; other programs: {:.0} % of the CPU", share * 100.0));
+    let others = others.unwrap_or_default();
+    line(out, format_args!("  client: {:.2} CPU s; stolen by the hypervisor: {stolen:.2} s{others}", run.client_cpu_s));
     for warning in &run.warnings {
         line(out, format_args!("  WARNING {warning}"));
     }
@@ -55,18 +58,22 @@ fn describe(out: &mut String, run: &RunResult) {
 }
 
 fn compare(out: &mut String, comparison: &Comparison) {
-    let Comparison { a, b, reps, figures } = comparison;
+    let Comparison { a, b, reps, figures, differences, warnings } = comparison;
     line(out, format_args!("{b} compared with {a}, medians of {reps} alternating runs (lowest to highest):"));
-    for figure in figures {
-        let ratio = &figure.ratio;
+    line(out, format_args!("  {:40} {a:>36}  {b:>36}  {b}/{a}", "figure"));
+    for Figure { name, ratio, verdict, .. } in figures {
         let by = ratio.b_by_a.map_or_else(|| "-".to_owned(), |by| format!("{by:.2}"));
-        line(
-            out,
-            format_args!(
-                "  {:40} {:>10.2} ({:.2} to {:.2})  {:>10.2} ({:.2} to {:.2})  {b}/{a} {by}",
-                figure.name, ratio.a.median, ratio.a.min, ratio.a.max, ratio.b.median, ratio.b.min, ratio.b.max
-            ),
-        );
+        let [of_a, of_b] = [ratio.a, ratio.b].map(|it| format!("{:.2} ({:.2} to {:.2})", it.median, it.min, it.max));
+        line(out, format_args!("  {name:40} {of_a:>36}  {of_b:>36}  {by}, {}", verdict.word()));
+    }
+    if differences.is_empty() {
+        line(out, format_args!("  The topics of both clusters had the same settings."));
+    }
+    for difference in differences {
+        line(out, format_args!("  DIFFERS {difference}"));
+    }
+    for warning in warnings {
+        line(out, format_args!("  WARNING {warning}"));
     }
 }
 

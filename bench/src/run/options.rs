@@ -24,14 +24,7 @@ pub(crate) struct Single {
 impl Single {
     /// The cluster under load.
     pub(crate) fn target(&self) -> Target {
-        let label = self.cluster.label.clone().unwrap_or_else(|| self.cluster.bootstrap.clone());
-        Target {
-            label,
-            bootstrap: self.cluster.bootstrap.clone(),
-            pids: self.cluster.pid.clone(),
-            data_dirs: Vec::new(),
-            client_config: self.cluster.client_config.clone(),
-        }
+        self.cluster.target()
     }
 }
 
@@ -93,8 +86,9 @@ impl Target {
     }
 }
 
+/// The options that name one cluster.
 #[derive(Debug, Args)]
-struct ClusterOptions {
+pub(crate) struct ClusterOptions {
     /// Bootstrap addresses of the cluster, separated by commas.
     #[arg(long, short, env = "BOOTSTRAP", default_value = "127.0.0.1:9092")]
     bootstrap: String,
@@ -108,4 +102,17 @@ struct ClusterOptions {
     /// Name of the cluster in the results.
     #[arg(long)]
     label: Option<String>,
+}
+
+impl ClusterOptions {
+    /// The cluster under load.
+    pub(crate) fn target(&self) -> Target {
+        Target {
+            label: self.label.clone().unwrap_or_else(|| self.bootstrap.clone()),
+            bootstrap: self.bootstrap.clone(),
+            pids: self.pid.clone(),
+            data_dirs: Vec::new(),
+            client_config: self.client_config.clone(),
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_driver::clock::{Window, unix_ms};
 use millrace_driver::error::BenchError;
+use millrace_driver::owned::Change;
 use millrace_driver::raw::Cluster;
 use millrace_driver::tally::{Outcome, Tally};
 use millrace_driver::topic::TopicOptions;
@@ -23,6 +24,7 @@ const FETCH_BYTES: i32 = 1 << 20;
 pub(super) struct Replay {
     consume: Workload,
     backlog: BenchTopic,
+    _topic: Change,
 }
 
 impl Replay {
@@ -32,11 +34,12 @@ impl Replay {
         let name = format!("millrace-bench-replay-{}-{}", unix_ms(), std::process::id());
         let topic = TopicOptions { partitions: PARTITIONS, ..load.topic.clone() };
         let mut cluster = Cluster::open(bootstrap)?;
-        cluster.create_topic(&name, &topic)?;
+        let created = Change::topic(bootstrap, &name, false, || cluster.create_topic(&name, &topic))?;
         let load = Load { topic, connections: 1, client: Client::Raw, ..load.clone() };
         let mut replay = Self {
             consume: Workload::Consume(Consume { load, fill_mib: *fill_mib, fetch_bytes: FETCH_BYTES, verify: false }),
             backlog: BenchTopic { bootstrap: bootstrap.to_owned(), topic: name, leaders: Vec::new() },
+            _topic: created,
         };
         replay.backlog.leaders = cluster.leaders(&replay.backlog.topic)?;
         workload::prepare(&replay.consume, &replay.backlog, true)?;
@@ -52,11 +55,5 @@ impl Replay {
         outcome.fault("the replay has read no record", u64::from(tally.total().0 == 0));
         outcome.higher_is_better(REPLAY_RATE, tally.bytes() as f64 / window.seconds() / 1e6);
         Ok(outcome)
-    }
-}
-
-impl Drop for Replay {
-    fn drop(&mut self) {
-        Cluster::delete_after_run(&self.backlog.bootstrap, &self.backlog.topic);
     }
 }

@@ -35,6 +35,16 @@ fn fresh(line: &str) -> RunResult {
     result
 }
 
+#[test]
+fn a_run_has_the_settings_of_its_cluster_and_warns_of_too_little_data() {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| kafka.configure(&[("flush.messages", "7")]));
+    let result = run_against(&address, "consume --fill-mib 1").unwrap();
+    assert_eq!(["flush.messages", "partitions", "brokers"].map(|name| &*result.settings[name]), ["7", "3", "1"]);
+    assert!(result.warnings.iter().any(|text| text.starts_with("too little data")), "{:?}", result.warnings);
+    assert_eq!([0.1, 0.9].map(|share| others::warning(share, true).is_some()), [false, true]);
+}
+
 /// Checks each command line with both clients. The runs mostly wait, so they share their time.
 fn with_both_clients(lines: &[&str], check: fn(&str)) {
     std::thread::scope(|scope| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, value_parser};
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{millis, seconds};
+use millrace_driver::parse::{bytes, millis, seconds};
 use millrace_driver::stage::Protocol;
 use millrace_driver::topic::TopicOptions;
 use millrace_histories::exactly_once::ExactlyOnce;
@@ -106,7 +106,7 @@ pub(crate) struct Transactions {
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(super) records: u32,
     /// Bytes of a record's value.
-    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..=1 << 19))]
+    #[arg(long, default_value_t = 100, value_parser = bytes(1..=1 << 19))]
     pub(super) record_size: u32,
     /// Use version 1 of the transaction protocol even if the cluster offers version 2.
     #[arg(long)]
@@ -153,16 +153,16 @@ pub(crate) struct Compaction {
     #[serde(flatten)]
     pub(super) topic: TopicOptions,
     /// Gigabytes (10^9) of values to write.
-    #[arg(long, default_value_t = 4.0)]
+    #[arg(long, default_value_t = 4.0, value_parser = millrace_driver::parse::gigabytes)]
     gigabytes: f64,
     /// Distinct keys. After its first record, each key is overwritten at random.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=100_000_000))]
     pub(super) keys: u64,
     /// Bytes of a record's value.
-    #[arg(long, default_value_t = 1024, value_parser = value_parser!(u32).range(8..=1 << 19))]
+    #[arg(long, default_value_t = 1024, value_parser = bytes(8..=1 << 19))]
     pub(super) record_size: u32,
     /// Bytes of a segment.
-    #[arg(long, default_value_t = 128 << 20, value_parser = value_parser!(u32).range(1 << 20..=1 << 30))]
+    #[arg(long, default_value_t = 128 << 20, value_parser = bytes(1 << 20..=1 << 30))]
     pub(super) segment_bytes: u32,
     /// Seconds in which the latency of produces and the brokers' CPU use are measured before the compaction.
     #[arg(long, default_value = "10", value_parser = seconds)]

@@ -1,15 +1,10 @@
 //! The figures of a shape: their medians, their ratios, and which cluster wins.
 
-use millrace_driver::stats::{LatencySummary, Spread, ratio};
+use millrace_driver::stats::{Spread, VERDICT_RUNS_MIN, Verdict, ratio};
 use serde::Serialize;
 
 use crate::run::{REPLAY_RATE, RunResult};
 use crate::workload::Workload;
-
-/// Medians that differ by less than this factor count as equal, even if every run agrees.
-const MARGIN: f64 = 1.05;
-/// With fewer runs per cluster, their range says too little about the noise for a verdict.
-const VERDICT_RUNS_MIN: usize = 3;
 
 /// A measurement that shapes report.
 #[derive(Debug)]
@@ -30,8 +25,8 @@ const fn cost(name: &'static str, title: &'static str, read: fn(&RunResult) -> O
 /// All measurements, the most important first.
 pub(super) const MEASURES: &[Measure] = &[
     Measure { lower_is_better: Some(false), ..cost("throughput", "throughput, MB/s", |run| Some(run.mb_per_s)) },
-    cost("p50", "latency p50, ms", |run| Some(latency(run)?.1.p50_us as f64 / 1e3)),
-    cost("p99", "latency p99, ms", |run| Some(latency(run)?.1.p99_us as f64 / 1e3)),
+    cost("p50", "latency p50, ms", |run| Some(run.main_latency()?.1.p50_us as f64 / 1e3)),
+    cost("p99", "latency p99, ms", |run| Some(run.main_latency()?.1.p99_us as f64 / 1e3)),
     Measure {
         lower_is_better: Some(false),
         ..cost("replay", REPLAY_RATE, |run| Some(run.figures.get(REPLAY_RATE)?.value))
@@ -50,15 +45,6 @@ pub(super) const MEASURES: &[Measure] = &[
     }),
 ];
 
-/// Returns the latency that the workload's user waits for, and its name.
-pub(super) fn latency(run: &RunResult) -> Option<(&'static str, &LatencySummary)> {
-    let kind = match run.workload {
-        Workload::EndToEnd(_) => "end to end",
-        _ => run.latencies.keys().next()?,
-    };
-    Some((kind, run.latencies.get(kind)?))
-}
-
 /// Returns the run unless it only fetches. Disk writes per fetched record would compare the noise of other programs.
 fn appending(run: &RunResult) -> Option<&RunResult> {
     (!matches!(run.workload, Workload::Consume(_))).then_some(run)
@@ -73,36 +59,6 @@ fn written(run: &RunResult) -> Option<f64> {
         None => ratio(run.broker.as_ref()?.written_mb * 1e6, run.bytes as f64).filter(|ratio| *ratio > 0.0)?,
     };
     ratio(per_byte, run.workload.topic()?.replication_factor.max(1).into())
-}
-
-/// How the second cluster does beside the first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Verdict {
-    Better,
-    Worse,
-    /// The ranges of the runs overlap, or the medians are within [`MARGIN`].
-    Unclear,
-}
-
-impl Verdict {
-    fn of(a: Spread, b: Spread, lower_is_better: bool) -> Self {
-        let is_below = |low: Spread, high: Spread| low.max < high.min && low.median * MARGIN < high.median;
-        match (is_below(b, a), is_below(a, b)) {
-            (false, false) => Self::Unclear,
-            (is_lower, _) if is_lower == lower_is_better => Self::Better,
-            _ => Self::Worse,
-        }
-    }
-
-    /// The word for readers, which is also the class in the page's style.
-    pub(super) const fn word(self) -> &'static str {
-        match self {
-            Self::Better => "better",
-            Self::Worse => "worse",
-            Self::Unclear => "unclear",
-        }
-    }
 }
 
 /// One measurement of one shape, with three significant digits.

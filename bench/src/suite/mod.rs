@@ -23,7 +23,6 @@ use shapes::{SHAPES, Shape};
 
 /// Runs the suite. A shape with faults does not stop the others, and causes an error after the reports are written.
 pub(crate) fn run(suite: &Suite) -> Result<(), BenchError> {
-    suite.check_files()?;
     let to_stdout = suite.output.json.as_deref() == Some(Path::new("-"));
     let show = |text: &str| if to_stdout { eprint!("{text}") } else { print!("{text}") };
     let results = measure(suite, &show)?;

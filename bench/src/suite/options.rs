@@ -1,12 +1,11 @@
 //! The options of `suite`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use millrace_driver::error::BenchError;
-use millrace_driver::parse::{key_value, seconds};
+use millrace_driver::parse::{key_value, report_file, seconds};
 
 use super::plot;
 use super::shapes::SHAPES;
@@ -38,19 +37,9 @@ pub(crate) struct Suite {
     pub(super) output: Output,
 }
 
-impl Suite {
-    /// Refuses a file in a missing directory, which would otherwise be noticed only after all runs.
-    pub(super) fn check_files(&self) -> Result<(), BenchError> {
-        let files = self.output.json.iter().chain(&self.output.html).chain(self.svg.iter().map(|(_, file)| file));
-        match files.filter_map(|file| file.parent()).find(|parent| *parent != Path::new("") && !parent.is_dir()) {
-            Some(parent) => Err(BenchError::Options(format!("the directory {} does not exist", parent.display()))),
-            None => Ok(()),
-        }
-    }
-}
-
 fn plot_and_file(text: &str) -> Result<(String, PathBuf), String> {
     let known = |(name, file): &(String, String)| plot::names().any(|known| known == name) && !file.is_empty();
     let usage = || format!("expected PLOT=FILE, with one of {}", plot::names().collect::<Vec<_>>().join(", "));
-    key_value(text).ok().filter(known).map(|(name, file)| (name, file.into())).ok_or_else(usage)
+    let (name, file) = key_value(text).ok().filter(known).ok_or_else(usage)?;
+    Ok((name, report_file(&file)?))
 }

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::figures::{self, Figure, Verdict, range};
+use millrace_driver::stats::Verdict;
+
+use super::figures::{Figure, range};
 use super::plot::{self, OVERVIEW};
 use super::results::{Results, ShapeResult};
 use crate::report::html;
 use crate::report::svg::{escape, put};
+use crate::run::RunResult;
 
 /// Returns the page.
 pub(super) fn render(results: &Results) -> String {
@@ -18,6 +21,11 @@ pub(super) fn render(results: &Results) -> String {
         missing(&mut out, shape);
     }
     out.extend(plot::render(results, OVERVIEW));
+    let differences = results.shapes.iter().flat_map(|shape| shape.differences.iter().cloned());
+    if let differences @ [_, ..] = Vec::from_iter(BTreeSet::from_iter(differences)).as_slice() {
+        out.push_str("<p>The differences of each shape stand below its figures.</p>\n");
+        html::differences(&mut out, differences);
+    }
     if let [a, b] = results.clusters.as_slice() {
         out.push_str("<p>A figure is better or worse if the ranges of the alternating runs do not overlap, ");
         out.push_str("and the medians differ by more than 5 %. Otherwise it is unclear. ");
@@ -74,6 +82,7 @@ fn details(out: &mut String, results: &Results, shape: &ShapeResult) {
     let commands = escape(&shape.commands.join("\n"));
     put(out, format_args!("<h3>{}</h3>\n<p>{}</p>\n<pre>{commands}</pre>\n", shape.name, shape.about));
     table(out, results, &shape.figures);
+    html::differences(out, &shape.differences);
     let threads = shape.runs.iter().filter_map(|run| {
         let (name, _) = run.broker.as_ref()?.busiest_thread.as_ref()?;
         Some(escape(&format!("{name} ({})", run.label)))
@@ -82,7 +91,7 @@ fn details(out: &mut String, results: &Results, shape: &ShapeResult) {
     if !threads.is_empty() {
         put(out, format_args!("<p>Busiest threads: {}.</p>\n", threads.join(", ")));
     }
-    if let Some((kind, _)) = shape.runs.first().and_then(figures::latency) {
+    if let Some((kind, _)) = shape.runs.first().and_then(RunResult::main_latency) {
         out.push_str(&html::latencies(&shape.runs, kind));
     }
 }

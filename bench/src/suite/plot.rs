@@ -1,16 +1,18 @@
 //! Bar plots over all shapes. They carry their own style and background, so that they also work as files.
 
-use super::figures::{Figure, MEASURES, Verdict};
+use millrace_driver::stats::Verdict;
+
+use super::figures::{Figure, MEASURES};
 use super::results::Results;
-use crate::report::svg::{COLOURS, escape, put};
+use crate::report::svg::{COLOURS, direction, escape, put};
 use crate::workload::Workload;
 
 /// The plot with the main figure of each shape.
 pub(super) const OVERVIEW: &str = "overview";
 const WIDTH: f64 = 760.0;
 /// Where the bars start, and the length of the longest.
-const LEFT: f64 = 200.0;
-const BAR: f64 = 370.0;
+const LEFT: f64 = 250.0;
+const BAR: f64 = 320.0;
 const TOP: f64 = 66.0;
 const ROW: f64 = 38.0;
 
@@ -24,7 +26,7 @@ pub(super) fn render(results: &Results, name: &str) -> Option<String> {
     let rows = rows(results, name);
     let is_overview = name == OVERVIEW;
     let first = rows.first()?;
-    let title = if is_overview { "The main figure of each shape" } else { first.measure.title };
+    let title = &if is_overview { "The main figure of each shape".to_owned() } else { caption(first) };
     let height = TOP + ROW * rows.len() as f64;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" role=\"img\" \
@@ -65,18 +67,26 @@ fn rows<'a>(results: &'a Results, name: &str) -> Vec<&'a Figure> {
     rows.collect()
 }
 
-/// Draws the bars of one figure. A bar of the value `high` has the full length.
+fn caption(figure: &Figure) -> String {
+    let title = figure.measure.title;
+    figure
+        .measure
+        .lower_is_better
+        .map_or_else(|| title.to_owned(), |is_lower| format!("{title} ({})", direction(is_lower)))
+}
+
+/// Draws the bars of one figure. A bar of the value `high` has the full length. The range runs below the number.
 fn row(out: &mut String, figure: &Figure, top: f64, high: f64, has_unit: bool) {
     text(out, LEFT - 8.0, top + 11.0, r#"text-anchor="end""#, figure.shape);
     if has_unit {
-        text(out, LEFT - 8.0, top + 25.0, r##"text-anchor="end" fill="#555""##, figure.measure.title);
+        text(out, LEFT - 8.0, top + 25.0, r##"text-anchor="end" fill="#555""##, &caption(figure));
     }
     for ((spread, colour), y) in [figure.a, figure.b].into_iter().zip(COLOURS).zip([top, top + 14.0]) {
         let Some(spread) = spread else { continue };
         let [median, min, max] = [spread.median, spread.min, spread.max].map(|value| value / high * BAR);
         put(out, format_args!(r#"<rect x="{LEFT}" y="{y}" width="{median:.1}" height="13" fill="{colour}"/>"#));
-        put(out, format_args!(r##"<path d="M{:.1} {}H{:.1}" stroke="#222"/>"##, LEFT + min, y + 6.5, LEFT + max));
-        text(out, LEFT + max + 5.0, y + 11.0, "", &spread.median.to_string());
+        put(out, format_args!(r##"<path d="M{:.1} {}H{:.1}" stroke="#222"/>"##, LEFT + min, y + 12.5, LEFT + max));
+        text(out, LEFT + median + 5.0, y + 10.0, "", &spread.median.to_string());
     }
     let colour = match figure.verdict {
         Some(Verdict::Better) => "#00694b",

@@ -8,6 +8,7 @@ use super::figures::{self, Figure, range};
 use crate::report::Report;
 use crate::report::svg::put;
 use crate::run::RunResult;
+use crate::settings;
 
 /// All results of a suite.
 #[derive(Debug)]
@@ -57,6 +58,12 @@ pub(super) struct ShapeResult {
     pub(super) faults: Vec<String>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) warnings: BTreeSet<String>,
+    /// The main settings that were in effect, for each cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) settings: Vec<String>,
+    /// The ways in which the settings of two clusters have differed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) differences: Vec<String>,
     #[serde(skip)]
     pub(super) runs: Vec<RunResult>,
     #[serde(skip)]
@@ -69,6 +76,11 @@ impl ShapeResult {
         for run in &runs {
             self.warnings.extend(run.warnings.iter().map(|warning| format!("{}: {warning}", run.label)));
             self.faults.extend(run.errors.iter().map(|(name, count)| format!("{}: {name}: {count}", run.label)));
+        }
+        let summary = |run: &RunResult| format!("{}: {}", run.label, settings::summary(&run.settings));
+        self.settings = runs.iter().take(clusters).map(summary).collect();
+        if clusters == 2 {
+            self.differences = settings::differences(&runs);
         }
         if self.faults.is_empty() {
             self.figures = figures::of(self.name, &runs, clusters);
@@ -83,6 +95,12 @@ impl ShapeResult {
             let b = figure.b.map(|b| range(Some(b))).unwrap_or_default();
             let line = format!("  {:38} {:32} {b:32} {}", figure.measure.title, range(figure.a), figure.comparison());
             put(&mut out, format_args!("{}\n", line.trim_end()));
+        }
+        for settings in &self.settings {
+            put(&mut out, format_args!("  settings of {settings}\n"));
+        }
+        for difference in &self.differences {
+            put(&mut out, format_args!("  DIFFERS {difference}\n"));
         }
         for warning in &self.warnings {
             put(&mut out, format_args!("  WARNING {warning}\n"));

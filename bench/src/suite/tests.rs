@@ -56,8 +56,8 @@ fn mistakes_are_refused_before_the_first_run() {
     for line in ["a:1 --shape slow", "a:1 --svg pie=a.svg", "a:1 --svg cpu=", "a:1 --reps 0"] {
         assert!(parse(line).is_err(), "{line}");
     }
-    assert!(parse("a:1 --svg cpu=a.svg --json -").unwrap().check_files().is_ok());
-    assert!(parse("a:1 --svg cpu=no/such/a.svg").unwrap().check_files().is_err());
+    assert!(parse("a:1 --svg cpu=a.svg --json -").is_ok());
+    assert!(parse("a:1 --svg cpu=no/such/a.svg").is_err());
 }
 
 #[test]

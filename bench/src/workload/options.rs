@@ -1,7 +1,9 @@
 //! The workloads and their options.
 
+use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
 use millrace_driver::error::BenchError;
+use millrace_driver::parse::{bytes, mebibytes};
 use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
 
@@ -124,10 +126,10 @@ pub(crate) struct Consume {
     #[serde(flatten)]
     pub(crate) load: Load,
     /// MiB of records to write into a created topic before it is read.
-    #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    #[arg(long, default_value_t = 512, value_parser = mebibytes(1..=1 << 20))]
     pub(crate) fill_mib: u32,
     /// Maximum bytes per partition in a response.
-    #[arg(long, default_value_t = 1 << 20, value_parser = clap::value_parser!(i32).range(1..=64 << 20))]
+    #[arg(long, default_value_t = 1 << 20, value_parser = bytes(1..=64 << 20).map(u32::cast_signed))]
     pub(crate) fetch_bytes: i32,
     /// Verify the checksum of every batch read.
     #[arg(long)]
@@ -145,6 +147,6 @@ pub(crate) struct EndToEnd {
     #[arg(long, default_value_t = 1000.0)]
     pub(crate) rate: f64,
     /// Meanwhile, read a second topic with 30 partitions and so many MiB repeatedly, at full speed.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    #[arg(long, value_parser = mebibytes(1..=1 << 20))]
     pub(crate) replay_mib: Option<u32>,
 }

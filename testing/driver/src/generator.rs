@@ -15,6 +15,11 @@ use crate::tally::Outcome;
 /// The name of the latency from the moment at which a record was due until it was sent.
 pub const SEND_LAG: &str = "send lag";
 
+/// The warning of a generator without CPU time to spare.
+pub const IS_LIMIT: &str = "the generator was the limit: it lacked CPU time; use more connections, processes or cores";
+/// The fault of such a generator if it has also fallen far behind.
+pub const TOO_SLOW: &str = "the generator could not keep the rate";
+
 /// Time between two samples.
 const STEP: Duration = Duration::from_millis(250);
 /// A thread or a machine that is busy for this share of the time has no reserve.
@@ -69,8 +74,8 @@ impl Samples {
             warn(&format!("the rate was not kept: the p99 of the send lag is {p99:.1} s"));
         }
         if self.saturated * 2 > self.count {
-            warn("the generator was the limit: it lacked CPU time; use more connections, processes or cores");
-            outcome.fault("the generator could not keep the rate", u64::from(p50 > BEHIND_S));
+            warn(IS_LIMIT);
+            outcome.fault(TOO_SLOW, u64::from(p50 > BEHIND_S));
         } else if p99 > LATE_S && self.loaded * 2 > self.count {
             warn("the generator may have been the limit: it kept a core busy; try two processes at half the rate");
         }

@@ -53,6 +53,27 @@ pub fn stolen_seconds() -> Option<f64> {
     Some(ticks / TICKS_PER_SECOND)
 }
 
+/// The CPU time of the machine, in seconds since its boot.
+#[derive(Debug, Clone, Copy)]
+pub struct CpuTime {
+    /// The time of all programs.
+    pub used: f64,
+    /// The time that all cores have had.
+    pub available: f64,
+}
+
+impl CpuTime {
+    /// Returns `None` without `/proc`.
+    pub fn read() -> Option<Self> {
+        let text = fs::read_to_string("/proc/stat").ok()?;
+        let fields = text.lines().next()?.split_whitespace().skip(1).take(8);
+        let ticks: Vec<f64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+        // The first three are user, nice and system. Interrupts serve the load itself.
+        let seconds = |count| ticks.iter().take(count).sum::<f64>() / TICKS_PER_SECOND;
+        Some(Self { used: seconds(3), available: seconds(8) })
+    }
+}
+
 /// Returns the commit that the broker's `program` was built from.
 pub fn commit(program: &Path) -> Option<String> {
     let output = Command::new(program).arg("--version").output().ok()?;

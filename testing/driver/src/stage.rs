@@ -8,6 +8,7 @@ use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::error::BenchError;
+use crate::owned::Change;
 use crate::process::BrokerUse;
 use crate::raw::Cluster;
 use crate::tally::{Outcome, Tally};
@@ -60,13 +61,9 @@ pub fn with_topic(
 ) -> Result<Measured, BenchError> {
     let name = format!("{}-{suffix}", stage.topic);
     let mut cluster = Cluster::open(&stage.bootstrap)?;
-    cluster.create_topic(&name, options)?;
+    let _topic = Change::topic(&stage.bootstrap, &name, options.keep_topic, || cluster.create_topic(&name, options))?;
     cluster.leaders(&name)?;
-    let measured = work(&name);
-    if !options.keep_topic {
-        Cluster::delete_after_run(&stage.bootstrap, &name);
-    }
-    measured
+    work(&name)
 }
 
 /// The protocol of a consumer group.

@@ -139,6 +139,44 @@ impl Ratio {
     }
 }
 
+/// Medians that differ by less than this factor count as equal, even if every run agrees.
+const MARGIN: f64 = 1.05;
+/// With fewer runs per cluster, their range says too little about the noise for a verdict.
+pub const VERDICT_RUNS_MIN: usize = 3;
+
+/// How the second cluster does beside the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// The second cluster wins.
+    Better,
+    /// The first cluster wins.
+    Worse,
+    /// The ranges of the runs overlap, or the medians are within 5 %.
+    Unclear,
+}
+
+impl Verdict {
+    /// Judges one measurement.
+    pub fn of(a: Spread, b: Spread, lower_is_better: bool) -> Self {
+        let is_below = |low: Spread, high: Spread| low.max < high.min && low.median * MARGIN < high.median;
+        match (is_below(b, a), is_below(a, b)) {
+            (false, false) => Self::Unclear,
+            (is_lower, _) if is_lower == lower_is_better => Self::Better,
+            _ => Self::Worse,
+        }
+    }
+
+    /// The word for readers, which is also the class in the page's style.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Better => "better",
+            Self::Worse => "worse",
+            Self::Unclear => "unclear",
+        }
+    }
+}
+
 /// Returns `dividend / divisor`, or `None` if that is not finite.
 pub fn ratio(dividend: f64, divisor: f64) -> Option<f64> {
     Some(dividend / divisor).filter(|ratio| ratio.is_finite())

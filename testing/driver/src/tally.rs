@@ -130,6 +130,8 @@ pub struct Outcome {
     pub figures: BTreeMap<&'static str, OwnFigure>,
     /// Reasons to doubt the figures. They do not fail the run.
     pub warnings: BTreeSet<String>,
+    /// The settings that were in effect.
+    pub settings: crate::raw::settings::Settings,
 }
 
 impl Outcome {
@@ -170,6 +172,7 @@ impl Outcome {
     pub fn merge(&mut self, other: Self) {
         self.figures.extend(other.figures);
         self.warnings.extend(other.warnings);
+        self.settings.extend(other.settings);
         for (what, latencies) in other.latencies {
             self.latencies.entry(what).or_default().merge(&latencies);
         }

@@ -47,7 +47,7 @@ pub struct PartitionState {
 /// A connection to one broker of a cluster, for admin requests.
 #[derive(Debug)]
 pub struct Cluster {
-    connection: Connection,
+    pub(super) connection: Connection,
 }
 
 impl Cluster {
@@ -139,14 +139,6 @@ impl Cluster {
         check_code(&format!("deleting topic {name}"), response.responses.first().map_or(0, |topic| topic.error_code))
     }
 
-    /// Deletes a topic after a run, and only warns if that fails. It opens a new connection, because the broker may have
-    /// closed one that was idle during the run.
-    pub fn delete_after_run(bootstrap: &str, name: &str) {
-        if let Err(error) = Self::open(bootstrap).and_then(|mut cluster| cluster.delete_topic(name)) {
-            eprintln!("millrace-bench: cannot delete the topic after the run: {error}");
-        }
-    }
-
     /// The number of brokers that this broker reports to clients.
     pub fn brokers(&mut self) -> Result<usize, BenchError> {
         Ok(self.addresses()?.len())
@@ -233,7 +225,7 @@ impl Cluster {
         Ok(partitions.peek().is_some() && partitions.all(|found| is_alive(found.leader_id.0)))
     }
 
-    fn metadata(&mut self, name: &str) -> Result<MetadataResponse, BenchError> {
+    pub(super) fn metadata(&mut self, name: &str) -> Result<MetadataResponse, BenchError> {
         let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
         let response = self.connection.call(&request, METADATA)?;
@@ -318,7 +310,7 @@ pub fn offsets(
     Ok(offsets)
 }
 
-fn check_code(operation: &str, code: i16) -> Result<(), BenchError> {
+pub(super) fn check_code(operation: &str, code: i16) -> Result<(), BenchError> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         code => Err(BenchError::Refused { operation: operation.to_owned(), code }),

@@ -129,6 +129,12 @@ impl Receiver {
         let io = |source| failure(address, "receive", source);
         let mut head = [0; 8];
         stream.read_exact(&mut head).map_err(io)?;
+        if head.starts_with(b"HTTP/") {
+            return Err(protocol(
+                address,
+                "this is an HTTP port; give the address of a Kafka listener, such as port 9092",
+            ));
+        }
         let [l0, l1, l2, l3, c0, c1, c2, c3] = head;
         let length =
             usize::try_from(i32::from_be_bytes([l0, l1, l2, l3])).ok().and_then(|length| length.checked_sub(4));

@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod connection;
 mod login;
+pub mod settings;
 mod stream;
 pub mod versions;
 

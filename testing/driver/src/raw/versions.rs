@@ -23,3 +23,5 @@ pub const METADATA: i16 = 9;
 pub const CREATE_TOPICS: i16 = 5;
 /// The DeleteTopics version to use. It identifies topics by name.
 pub const DELETE_TOPICS: i16 = 4;
+/// The DescribeConfigs version to use. A cluster without it still gets measured.
+pub const DESCRIBE_CONFIGS: i16 = 2;

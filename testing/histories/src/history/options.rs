@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use millrace_driver::parse::report_file;
 use serde::Serialize;
 
 use super::faults::Kind;
@@ -109,6 +110,6 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) keep: bool,
     /// Write the verdict as JSON; `-` for standard output instead of the summary.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = report_file)]
     pub(crate) json: Option<PathBuf>,
 }

@@ -1,0 +1,217 @@
+//! Finds the highest rate at which a cluster keeps the 99th percentile of a latency within a limit.
+
+mod report;
+mod search;
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Args;
+use millrace_driver::error::BenchError;
+use millrace_driver::generator::{IS_LIMIT, TOO_SLOW};
+use millrace_driver::parse::millis;
+use millrace_driver::tally::UNANSWERED;
+use serde::Serialize;
+
+use crate::load::{Acks, Load};
+use crate::output::Output;
+use crate::report::Report;
+use crate::run::{self, ClusterOptions, RunResult};
+use crate::workload::{EndToEnd, Produce, Workload};
+use search::Search;
+
+/// A run passes only with this share of its rate.
+const RATE_KEPT: f64 = 0.95;
+/// The lowest rate gives a run this many records, so that it has a p99.
+const RECORDS_MIN: f64 = 200.0;
+
+/// The options of `capacity`.
+#[derive(Debug, Args)]
+pub(crate) struct Capacity {
+    /// The limit of the 99th percentile, such as `20ms`. Without a unit, it counts milliseconds.
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    p99: Duration,
+    /// Limit the time until a record is consumed, instead of the time until it is acknowledged.
+    #[arg(long)]
+    end_to_end: bool,
+    /// Records per second in the first run. A good guess saves runs.
+    #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..))]
+    start_rate: u32,
+    /// Never send more records per second than this.
+    #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u32).range(1..))]
+    max_rate: u32,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    load: Load,
+}
+
+/// One run of the search.
+#[derive(Debug, Serialize)]
+struct Step {
+    /// The requested records per second.
+    rate: f64,
+    mb_per_s: f64,
+    p50_ms: Option<f64>,
+    p99_ms: Option<f64>,
+    /// Why the run has not passed.
+    failure: Option<String>,
+}
+
+/// The result of a search.
+#[derive(Debug, Serialize)]
+struct Found {
+    /// The name of the latency that was limited.
+    latency: &'static str,
+    p99_limit_ms: f64,
+    /// The highest records per second that have passed twice.
+    rate: Option<f64>,
+    /// Why the cluster may take more than `rate`.
+    lower_bound: Option<&'static str>,
+    /// The runs in brief, in their order.
+    steps: Vec<Step>,
+    #[serde(flatten)]
+    report: Report,
+}
+
+impl Capacity {
+    fn workload(&self, rate: f64) -> Workload {
+        let load = self.load.clone();
+        if self.end_to_end {
+            Workload::EndToEnd(EndToEnd { load, rate, replay_mib: None })
+        } else {
+            Workload::Produce(Produce { load, rate: Some(rate), partitions_per_request: 1 })
+        }
+    }
+
+    /// Checks the options. Returns the lowest rate.
+    fn validate(&self) -> Result<f64, BenchError> {
+        self.workload(1.0).validate()?;
+        let least = (RECORDS_MIN / self.load.duration.as_secs_f64()).ceil();
+        let fault = if self.p99.is_zero() {
+            "--p99 must be greater than zero"
+        } else if self.load.acks == Acks::None {
+            "a latency needs acknowledgements: use --acks 1 or all"
+        } else if f64::from(self.max_rate) < least {
+            "at --max-rate, a run has too few records for a p99: raise it, or --duration"
+        } else {
+            return Ok(least);
+        };
+        Err(BenchError::Options(fault.to_owned()))
+    }
+}
+
+impl Step {
+    fn new(rate: f64, run: &RunResult, limit_ms: f64) -> Self {
+        let latency = run.main_latency().map(|(_, latency)| latency);
+        let p99_ms = latency.filter(|latency| latency.supports(99.0)).map(|latency| latency.p99_us as f64 / 1e3);
+        let failure = match (run.errors.first_key_value(), p99_ms) {
+            (Some((fault, count)), _) => Some(format!("{fault}: {count}")),
+            _ if run.records_per_s < RATE_KEPT * rate => Some(format!("only {:.0} records/s", run.records_per_s)),
+            (None, None) => Some("too few samples for a p99; raise --duration".to_owned()),
+            (None, Some(p99_ms)) => (p99_ms > limit_ms).then(|| "the p99 is too high".to_owned()),
+        };
+        let p50_ms = latency.map(|latency| latency.p50_us as f64 / 1e3);
+        Self { rate, mb_per_s: run.mb_per_s, p50_ms, p99_ms, failure }
+    }
+}
+
+/// Whether a run has a fault that no overload explains, such as a refused or a lost record.
+fn is_faulty(run: &RunResult) -> bool {
+    run.errors.keys().any(|fault| ![UNANSWERED, TOO_SLOW].contains(&fault.as_str()))
+}
+
+/// Runs the search, and writes its reports. It is an error if no rate passes.
+pub(crate) fn run(options: &Capacity) -> Result<(), BenchError> {
+    let to_stdout = options.output.json.as_deref() == Some(Path::new("-"));
+    let show = |text: &str| if to_stdout { eprintln!("{text}") } else { println!("{text}") };
+    let found = find(options, &show)?;
+    crate::report::show(&found, options.output.json.as_deref(), || print!("{}", report::conclusion(&found)))?;
+    if let Some(path) = &options.output.html {
+        crate::report::write(path, &report::page(&found))?;
+    }
+    match found.rate {
+        Some(_) => Ok(()),
+        None if found.report.runs.iter().any(is_faulty) => Err(BenchError::Faults(1)),
+        None => Err(BenchError::Options("no rate stays within the limit".to_owned())),
+    }
+}
+
+/// Passes a line to `show` after each run.
+fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
+    let mut search = Search::new(options.start_rate.into(), options.validate()?, options.max_rate.into());
+    let target = options.cluster.target();
+    target.select()?;
+    let p99_limit_ms = options.p99.as_secs_f64() * 1e3;
+    let mut steps = Vec::new();
+    let mut runs: Vec<RunResult> = Vec::new();
+    show(&report::head());
+    while let Some(rate) = search.next_rate()
+        && !runs.last().is_some_and(is_faulty)
+    {
+        let run = run::run(&target, &options.workload(rate), options.output.quiet)?;
+        let step = Step::new(rate, &run, p99_limit_ms);
+        show(&report::line(&step));
+        search.record(rate, step.failure.is_none());
+        steps.push(step);
+        runs.push(run);
+    }
+    let lower_bound = match runs.iter().rfind(|run| run.workload.rate() == search.failed()) {
+        None => Some("the search has reached --max-rate"),
+        Some(run) => run.warnings.contains(IS_LIMIT).then_some("the generator was the limit at the next rate"),
+    };
+    Ok(Found {
+        latency: runs.iter().find_map(RunResult::main_latency).map_or("ack", |(name, _)| name),
+        p99_limit_ms,
+        rate: if runs.iter().any(is_faulty) { None } else { search.best() },
+        lower_bound,
+        steps,
+        report: Report::new(runs, None, options.output.commit.clone()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+    use crate::testing::fake_broker;
+
+    fn search(address: &str, p99: &str) -> Found {
+        let line = format!("b capacity -b {address} --p99 {p99} --duration 1 --warm-up 0.2 --max-rate 200 -q");
+        let Command::Capacity(options) = Cli::parse_from(line.split(' ')).command else { panic!("no search") };
+        find(&options, &|_| ()).unwrap()
+    }
+
+    #[test]
+    fn an_impossible_limit_and_a_refused_record_give_no_rate() {
+        let (broker, address) = fake_broker();
+        let found = search(&address, "1us");
+        assert!(found.rate.is_none() && report::conclusion(&found).contains("No rate"), "{found:?}");
+        broker.with(|kafka| kafka.produce_error = millrace_types::ErrorCode::MessageTooLarge.code());
+        let found = search(&address, "1h");
+        assert!(found.rate.is_none() && report::conclusion(&found).contains("fault"), "{found:?}");
+        assert_eq!(broker.with(|kafka| kafka.topic_changes), (2, 2));
+    }
+
+    #[test]
+    fn a_run_passes_only_with_its_rate_and_its_percentile() {
+        let mut run = crate::report::tests::sample(1.0);
+        assert!(Step::new(1_000.0, &run, 9.0).failure.unwrap().contains("too few samples"));
+        run.latencies.get_mut("ack").unwrap().count = 100;
+        let failures =
+            [(1_000.0, 9.0), (1_000.0, 4.0), (1_100.0, 9.0)].map(|(rate, ms)| Step::new(rate, &run, ms).failure);
+        assert_eq!(
+            failures.each_ref().map(Option::as_deref),
+            [None, Some("the p99 is too high"), Some("only 1000 records/s")]
+        );
+        let steps = vec![Step::new(1_000.0, &run, 9.0), Step::new(2_000.0, &run, 9.0)];
+        let report = Report::new(vec![run.clone(), run], None, None);
+        let found = Found { latency: "ack", p99_limit_ms: 9.0, rate: Some(1_000.0), lower_bound: None, steps, report };
+        let page = report::page(&found);
+        assert!(page.contains("is 1000 records/s") && page.matches("<circle").count() >= 4, "{page}");
+    }
+}
