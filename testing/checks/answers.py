@@ -19,9 +19,9 @@ from typing import Any
 GENERAL = """allow cache-control connection content-length content-security-policy content-type date referrer-policy
     cross-origin-resource-policy transfer-encoding x-accel-buffering x-content-type-options x-frame-options
     millrace-ignored-parameters"""
-# The keywords that are checked, and from `default` on those that only annotate.
+# The keywords that are checked, and from `default` on those that only annotate, or limit requests.
 KEYWORDS = """$ref additionalProperties allOf enum items minimum oneOf properties propertyNames required type
-    default description format"""
+    default description format examples minLength pattern"""
 TYPES = {type(None): "null", bool: "boolean", int: "integer number", float: "number", str: "string", list: "array"}
 
 

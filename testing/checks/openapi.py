@@ -17,6 +17,7 @@ from typing import Any
 
 import answers
 from brokers import Broker, Cluster, until
+from confluent_kafka import Producer
 from machine import passed, run
 from openapi_clients import GENERATORS, Call, Client
 
@@ -94,7 +95,9 @@ def security(api: Api) -> None:
         assert api.attempt("get_cluster")[0] == status
         assert api.attempt("post_topics_name", "orders", body={"records": [{"value": "eA=="}]})[0] == status
     api.login = administrator
+    assert len(api("get_acls", principal="User:alice")) == 1
     api("delete_acls", **rule)
+    api("get_users_name", "alice")
     api("delete_users_name", "alice")
 
 
@@ -113,10 +116,23 @@ def records(api: Api) -> None:
     api("post_topics_name_partitions_partition", "orders", 0, body={"records": [{"value": "eA=="}]})
     assert api("get_topics_name_records", "orders")["records"][-1]["value"] == "x"
     api.each("get_topics_name get_topics_name_explain get_topics_name_timeline get_topics_name_partitions", "orders")
-    api("get_topics_name_partitions_partition_explain", "orders", 0)
+    api.each("get_topics_name_partitions_partition get_topics_name_partitions_partition_explain", "orders", 0)
+    assert api("patch_topics_name", "orders", body={"replication_factor": 1, "dry_run": True})["moves"]["total"] == 1
     api("patch_topics_name_partitions_partition", "orders", 0, body={"leader": 1})
     api("delete_topics_name_records", "orders", before="1")
     assert api.attempt("get_topics_name", "absent")[0] == 404
+
+
+def transaction(api: Api) -> None:
+    cluster, (user, password) = api.cluster, api.login
+    secured = {"security.protocol": "SASL_SSL", "ssl.ca.location": str(cluster.ca), "sasl.mechanism": "SCRAM-SHA-512"}
+    login = {"bootstrap.servers": cluster.bootstrap, "sasl.username": user, "sasl.password": password}
+    producer = Producer({**secured, **login, "transactional.id": "stuck"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("held", b"one")
+    assert producer.flush(60) == 0
+    api("delete_transactions_id", "stuck")
 
 
 def keys(api: Api) -> None:
@@ -183,7 +199,8 @@ def registry(api: Api) -> None:
 
 def groups_and_backups(api: Api) -> None:
     api("patch_groups_id_offsets", "readers", body={"offsets": [{"topic": "orders", "partition": 0, "offset": 2}]})
-    api("get_groups_id", "readers")
+    api("patch_groups_id_configs", "readers", body={"configs": {"consumer.session.timeout.ms": "50s"}})
+    api.each("get_groups_id get_groups_id_configs get_groups_id_offsets", "readers")
     api("put_queues_id", "jobs", body={"partitions": 1})
     api("post_topics_name_records", "jobs", body={"records": [{"value": "a"}]})
     receipt = api("post_queues_id_take", "jobs", body={})["jobs"][0]["receipt"]
@@ -239,7 +256,7 @@ def brokers(api: Api) -> None:
         api.broker = broker
         api.each("get_health_live get_health_ready get_metrics get_brokers get_topics get_history get_log_dirs")
         api("get_brokers_id", 2)
-        for part in ("", "_bundle", "_configs", "_health", "_may_stop", "_operations", "_sizes", "_status"):
+        for part in ("", "_bundle", "_configs", "_health", "_may_stop", "_moves", "_operations", "_sizes", "_status"):
             api(f"get_cluster{part}")
 
 
@@ -283,7 +300,19 @@ def main(binary: Path, generators: list[str]) -> None:
         passed(f"{name} has called all {len(api.operations)} operations")
 
 
-PARTS = (security, records, keys, streams, registry, groups_and_backups, adoption, brokers, removal, disaster)
+PARTS = (
+    security,
+    records,
+    transaction,
+    keys,
+    streams,
+    registry,
+    groups_and_backups,
+    adoption,
+    brokers,
+    removal,
+    disaster,
+)
 
 if __name__ == "__main__":
     main(Path(sys.argv[1]).resolve(), sys.argv[2:] or list(GENERATORS))

@@ -56,6 +56,10 @@ impl Routes for App {
         routes::routes()
     }
 
+    fn openapi_patch(&self) -> Option<&'static str> {
+        Some(include_str!("routes/openapi.json"))
+    }
+
     fn attach(&self, server: &Arc<ServerState>, broker: &Caller) -> Option<Task> {
         Some(fetcher::attach(server, broker))
     }

@@ -10,8 +10,8 @@
 use actix_http::{Payload, Request};
 use actix_service::{IntoServiceFactory, Service, ServiceFactory};
 use actix_web::body::{MessageBody, to_bytes};
-use actix_web::dev::{AppConfig, ServiceResponse};
-use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::dev::{AppConfig, ServiceRequest, ServiceResponse};
+use actix_web::http::header::{CONTENT_TYPE, HeaderValue, USER_AGENT};
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{App, Error, HttpMessage, ResponseError};
 use bytes::Bytes;
@@ -26,6 +26,9 @@ use tokio::sync::oneshot;
 use super::State;
 use super::caller::Caller;
 use super::error::ApiError;
+
+/// The `User-Agent` of the command line.
+const COMMAND_AGENT: &str = "millrace";
 
 /// Runs the commands of Kafka clients with `routes`, until the broker stops.
 pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceConfig)) {
@@ -50,6 +53,11 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
     all.await;
 }
 
+/// Whether a request comes from the command line, through a Kafka connection or over HTTP.
+pub(crate) fn is_command(request: &ServiceRequest) -> bool {
+    request.headers().get(USER_AGENT).is_some_and(|agent| agent == COMMAND_AGENT)
+}
+
 /// The body stays text. As a tree it could take 100 times its size, before any check of permissions.
 fn read(command: &[u8]) -> Result<Command<&RawValue>, ApiError> {
     serde_json::from_slice(command).map_err(|error| ApiError::bad(&error))
@@ -67,6 +75,7 @@ fn request(state: &Data<State>, ClientCommand { principal, host, body }: ClientC
     head.method = method.parse().map_err(|error| ApiError::bad(&error))?;
     head.uri = path.parse().map_err(|error| ApiError::bad(&error))?;
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    head.headers.insert(USER_AGENT, HeaderValue::from_static(COMMAND_AGENT));
     let user = millrace_services::caller::Caller {
         requester: Requester { principal, host },
         request: format!("{method} {}", request.path()),

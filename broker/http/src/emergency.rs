@@ -4,6 +4,7 @@ use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, patch};
 use millrace_services::configs::{self, ClusterChange, ConfigValue};
 use millrace_services::error::ErrorBody;
+use millrace_services::moves::MovesPreview;
 use millrace_services::moving::{self, PartitionMove};
 use millrace_services::sizes::{self, Sizes};
 use millrace_services::trim::{self, Trim, Trimmed};
@@ -76,7 +77,8 @@ async fn delete_records(
 /// Moves the replicas of a partition, or its leader.
 #[utoipa::path(tag = "topics", request_body = PartitionMove,
     params(("name", description = "The topic's name"), ("partition", description = "The partition's number")),
-    responses((status = 204), (status = "default", body = ErrorBody)))]
+    responses((status = 204), (status = 200, description = "The preview for `dry_run`", body = MovesPreview),
+        (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/topics/{name}/partitions/{partition}")]
 async fn move_partition(
     caller: Caller,
@@ -84,8 +86,10 @@ async fn move_partition(
     wanted: Body<PartitionMove>,
 ) -> Result<HttpResponse, ApiError> {
     let (name, number) = path.into_inner();
-    moving::move_partition(caller.user, name, number, wanted.into_inner()).await?;
-    Ok(HttpResponse::NoContent().finish())
+    Ok(match moving::move_partition(caller.user, name, number, wanted.into_inner()).await? {
+        Some(preview) => HttpResponse::Ok().json(preview),
+        None => HttpResponse::NoContent().finish(),
+    })
 }
 
 /// The state and the settings of the cluster for a bug report, without secrets and records.

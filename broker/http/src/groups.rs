@@ -2,11 +2,13 @@
 
 use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, patch};
+use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
 use millrace_services::groups::{
-    self, DeletedOffsets, GroupDescription, GroupFilter, GroupList, Reset, ResetResult, TransactionFilter,
-    TransactionList,
+    self, CommittedOffset, DeletedOffsets, GroupDescription, GroupFilter, GroupList, Reset, ResetResult,
+    TransactionFilter, TransactionList,
 };
+use millrace_services::input;
 use millrace_services::paging::Paging;
 use serde_json::value::RawValue;
 
@@ -21,9 +23,13 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(list_groups, RouteAccess::Login).for_commands(),
         Route::new(describe_group, RouteAccess::Login).for_commands(),
         Route::new(delete_group, RouteAccess::Login),
+        Route::new(group_configs, RouteAccess::Login),
+        Route::new(alter_group_configs, RouteAccess::Login),
+        Route::new(group_offsets, RouteAccess::Login),
         Route::new(reset_offsets, RouteAccess::Login).for_commands(),
         Route::new(delete_offsets, RouteAccess::Login).for_commands(),
         Route::new(list_transactions, RouteAccess::Login).for_commands(),
+        Route::new(abort_transaction, RouteAccess::Login),
     ]
 }
 
@@ -54,6 +60,63 @@ async fn describe_group(caller: Caller, id: Path<String>) -> Result<Json<GroupDe
 async fn delete_group(caller: Caller, id: Path<String>) -> Result<HttpResponse, ApiError> {
     groups::delete_group(caller.user, id.into_inner()).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+/// Every setting of a group, with its source.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/groups/{id}/configs")]
+async fn group_configs(caller: Caller, id: Path<String>) -> Result<Json<Vec<ConfigValue>>, ApiError> {
+    Ok(Json(configs::of_group(&caller, &id).await?))
+}
+
+/// A change of the settings of a group.
+#[derive(Debug, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+struct GroupChange {
+    /// The settings by key: a value sets the key, `null` removes the group's own value.
+    #[serde(deserialize_with = "input::changes")]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
+    configs: input::Changes,
+    /// Only check the settings.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// Changes settings of a group, also before its first member joins.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = GroupChange,
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[patch("/api/v1/groups/{id}/configs")]
+async fn alter_group_configs(
+    caller: Caller,
+    id: Path<String>,
+    change: Body<GroupChange>,
+) -> Result<HttpResponse, ApiError> {
+    let GroupChange { configs: settings, dry_run } = change.into_inner();
+    let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    configs::alter_group(&caller, &id, settings, dry_run).await?;
+    if !dry_run {
+        caller.changed(format!("changed settings of group {id}: {keys}"));
+    }
+    Ok(HttpResponse::NoContent().finish())
+}
+
+#[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
+struct OffsetFilter {
+    /// Only the offsets in this topic.
+    topic: Option<String>,
+}
+
+/// The offsets of a group, with its lag.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id"), OffsetFilter),
+    responses((status = 200, body = [CommittedOffset]), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/groups/{id}/offsets")]
+async fn group_offsets(
+    caller: Caller,
+    id: Path<String>,
+    filter: Query<OffsetFilter>,
+) -> Result<Json<Vec<CommittedOffset>>, ApiError> {
+    Ok(Json(groups::group_offsets(caller.user, id.into_inner(), filter.into_inner().topic).await?))
 }
 
 /// Moves the offsets of a group without members, or shows where they would go.
@@ -94,4 +157,13 @@ async fn delete_offsets(
 #[get("/api/v1/transactions")]
 async fn list_transactions(caller: Caller, filter: Query<TransactionFilter>) -> Json<TransactionList> {
     Json(groups::list_transactions(caller.user, filter.into_inner()).await)
+}
+
+/// Aborts an open transaction, and fences its producer.
+#[utoipa::path(tag = "groups", params(("id", description = "The transactional id")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/transactions/{id}")]
+async fn abort_transaction(caller: Caller, id: Path<String>) -> Result<HttpResponse, ApiError> {
+    groups::abort_transaction(caller.user, id.into_inner()).await?;
+    Ok(HttpResponse::NoContent().finish())
 }

@@ -48,6 +48,7 @@ mod start;
 mod status;
 #[cfg(test)]
 mod tests;
+mod topic_change;
 mod topic_list;
 mod topics;
 mod transcript;

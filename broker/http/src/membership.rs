@@ -6,13 +6,15 @@
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
-use actix_web::http::header::ORIGIN;
+use actix_web::http::header::{LOCATION, ORIGIN};
 use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult, OperationKind};
 use millrace_metadata::{Command, CommandResult};
 use millrace_services::error::{ErrorBody, ServiceError};
+use millrace_services::moves::MovesPreview;
 use millrace_services::operation::{Finalized, NewOperation, Operation};
+use millrace_services::verdict::{admit_drain, preview_operation};
 use millrace_types::{BrokerId, ErrorCode, acl};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -42,16 +44,21 @@ pub(crate) fn routes() -> Vec<Route> {
 
 /// Begins an operation, or returns the one in progress with the same aim. A drain is refused if its broker may not stop.
 #[utoipa::path(tag = "cluster", request_body = NewOperation,
-    responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
+    responses((status = 202, body = Operation,
+            headers(("Location" = String, description = "The path of the operation"))),
+        (status = 200, description = "The preview for `dry_run`", body = MovesPreview), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/operations")]
 async fn begin(caller: Caller, wanted: Body<NewOperation>) -> Result<HttpResponse, ApiError> {
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
     if let (OperationKind::Drain { broker }, false) = (kind, wanted.force) {
-        millrace_services::verdict::admit_drain(&caller, broker).await?;
+        admit_drain(&caller, broker).await?;
+    }
+    if wanted.dry_run {
+        return Ok(HttpResponse::Ok().json(preview_operation(&caller, kind, wanted.bytes_per_second).await?));
     }
     match change(&caller, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
-        MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&caller, number)?)),
+        MembershipResult::Begun(number) => accepted(&caller, number),
         MembershipResult::Done | MembershipResult::Admitted(_) | MembershipResult::Reserved(_) => Err(unexpected()),
     }
 }
@@ -140,7 +147,8 @@ async fn finalize(
 /// Removes a broker that has no replica and is no acceptor (votes on metadata changes). A data broker's witnesses move
 /// first: with 202, that decommission still runs. A broker of role `witness` must have none.
 #[utoipa::path(tag = "cluster", params(("id", description = "The broker's id")),
-    responses((status = 204), (status = 202, body = Operation), (status = 409, body = ErrorBody),
+    responses((status = 204), (status = 409, body = ErrorBody),
+        (status = 202, body = Operation, headers(("Location" = String, description = "The path of the operation"))),
         (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/brokers/{id}")]
 async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
@@ -151,7 +159,7 @@ async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError>
         && caller.node.directory.image().broker(id).is_some()
     {
         if caller.host.instant() >= deadline {
-            return Ok(HttpResponse::Accepted().json(find(&caller, number)?));
+            return accepted(&caller, number);
         }
         caller.host.sleep(REMOVAL_POLL).await;
     }
@@ -171,8 +179,12 @@ async fn change(caller: &Caller, command: MembershipCommand) -> Result<Membershi
 }
 
 pub(crate) fn unexpected() -> ApiError {
-    let message = "the metadata core has answered with the result of another command";
-    ApiError(ServiceError::internal(message.to_owned()))
+    ApiError(ServiceError::unexpected_result())
+}
+
+fn accepted(caller: &Caller, number: u64) -> Result<HttpResponse, ApiError> {
+    let location = (LOCATION, format!("/api/v1/cluster/operations/{number}"));
+    Ok(HttpResponse::Accepted().insert_header(location).json(find(caller, number)?))
 }
 
 fn operations(caller: &Caller) -> Vec<Operation> {

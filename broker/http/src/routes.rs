@@ -54,6 +54,7 @@ pub fn all(apps: &[&'static dyn Routes]) -> Vec<Route> {
         crate::security::users::routes(),
         crate::session::routes(),
         crate::status::routes(),
+        crate::topic_change::routes(),
         crate::topic_list::routes(),
         crate::topics::routes(),
         crate::verdict::routes(),

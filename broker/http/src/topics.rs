@@ -1,13 +1,14 @@
-//! Creates, describes, configures and deletes topics.
+//! Creates, describes and deletes topics.
 
 use std::collections::BTreeMap;
 
+use actix_web::http::header::LOCATION;
 use actix_web::web::{Json, Path};
-use actix_web::{HttpResponse, HttpResponseBuilder, delete, get, patch, post};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use actix_web::{HttpResponse, HttpResponseBuilder, delete, get, post};
+use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
 use millrace_host::admin;
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
@@ -15,8 +16,8 @@ use millrace_services::error::ErrorBody;
 use millrace_services::input;
 use millrace_services::partitions::metadata;
 use millrace_services::topic_list::TopicSummary;
-use millrace_services::undo::{Loss, UndoOutlook, ends_tiering};
-use millrace_types::acl::{Operation, ResourceType};
+use millrace_services::undo::{Loss, UndoOutlook};
+use millrace_types::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,7 +27,7 @@ use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// The timeout of requests that change topics, in milliseconds.
-const TIMEOUT_MS: i32 = 30_000;
+pub(crate) const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic that was only validated.
 #[derive(Debug, Serialize, ToSchema)]
@@ -63,25 +64,15 @@ pub(crate) struct NewTopic {
     partitions: Option<i32>,
     /// Number of replicas; by default the broker's `default.replication.factor`.
     replication_factor: Option<i16>,
+    /// The brokers of each partition, the preferred leader first, instead of `partitions` and `replication_factor`.
+    replicas: Option<Vec<Vec<i32>>>,
     /// Settings that differ from the broker's.
     #[serde(default, deserialize_with = "input::settings")]
     #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     configs: BTreeMap<String, String>,
-    /// Only validate the topic, without creating it.
-    #[serde(default)]
+    /// Only validate the topic, without creating it. The broker also takes the name `dry_run`.
+    #[serde(default, alias = "dry_run")]
     validate_only: bool,
-}
-
-/// A change of a topic. At least one field is needed.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TopicChange {
-    /// The settings by key: a value sets the key, `null` removes the topic's own value. Needs ALTER_CONFIGS.
-    #[serde(default, deserialize_with = "input::optional_changes")]
-    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
-    configs: Option<input::Changes>,
-    /// The new number of partitions, which can only grow. Needs ALTER.
-    partitions: Option<i32>,
 }
 
 /// Returns the routes of this module.
@@ -89,23 +80,35 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new(create, RouteAccess::Login),
         Route::new(describe, RouteAccess::Topic(Operation::Describe)),
-        Route::new(alter, RouteAccess::Login),
         Route::new(delete, RouteAccess::Topic(Operation::Delete)),
     ]
 }
 
 /// Creates a topic, or with `validate_only` only checks whether it can be created.
 #[utoipa::path(tag = "topics", request_body = NewTopic,
-    responses((status = 201, description = "The topic is created", body = TopicSummary),
+    responses((status = 201, description = "The topic is created", body = TopicSummary,
+            headers(("Location" = String, description = "The path of the topic"))),
         (status = 200, description = "The topic is valid, and was not created", body = CheckedTopic), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/topics")]
 async fn create(caller: Caller, topic: Body<NewTopic>) -> Result<HttpResponse, ApiError> {
     let topic = topic.into_inner();
     let values = topic.configs.iter().map(|(key, value)| (key.as_str(), configs::plain(key, value.clone())));
     let replicas = topic.replication_factor.unwrap_or(-1);
-    let request = admin::create_topic(&topic.name, topic.partitions.unwrap_or(-1), replicas, values)
+    let mut request = admin::create_topic(&topic.name, topic.partitions.unwrap_or(-1), replicas, values)
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(topic.validate_only);
+    if let Some(chosen) = &topic.replicas {
+        if chosen.is_empty() || topic.partitions.is_some() || topic.replication_factor.is_some() {
+            return Err(ApiError::bad(
+                &"replicas: list each partition, and leave out `partitions` and `replication_factor`",
+            ));
+        }
+        let assignment = |(number, brokers): (i32, &Vec<i32>)| {
+            let brokers = brokers.iter().map(|id| (*id).into()).collect();
+            CreatableReplicaAssignment::default().with_partition_index(number).with_broker_ids(brokers)
+        };
+        request.topics[0].assignments = (0..).zip(chosen).map(assignment).collect();
+    }
     let response = caller.call(&request, 7).await?;
     let created = response.topics.first().ok_or_else(|| ApiError::bad(&"the broker's response has no topic"))?;
     ApiError::check(created.error_code, created.error_message.as_deref())?;
@@ -118,7 +121,14 @@ async fn create(caller: Caller, topic: Body<NewTopic>) -> Result<HttpResponse, A
         caller.changed(format!("created topic {name}"));
         let internal = false;
         let id = created.topic_id;
-        HttpResponse::Created().json(TopicSummary { name, id, internal, partitions, replication_factor })
+        let location = (LOCATION, format!("/api/v1/topics/{name}"));
+        HttpResponse::Created().insert_header(location).json(TopicSummary {
+            name,
+            id,
+            internal,
+            partitions,
+            replication_factor,
+        })
     })
 }
 
@@ -134,61 +144,6 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
     let store = settings.is_some_and(|it| it.compact && it.conditional_bytes > Some(0));
     let mirror = image.topic(&name).is_some_and(|topic| topic.is_mirror());
     Ok(Json(TopicDescription { summary: summary(&topic), store, mirror, configs }))
-}
-
-/// Changes settings of a topic, or adds partitions to it.
-#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
-    request_body = TopicChange,
-    responses((status = 200, body = [ConfigValue],
-        headers(("Millrace-Undo" = String, description = "Whether and how to undo it")),
-        description = "If the end of tiering deletes records, the header `Millrace-Undo` says so, as for a deletion"),
-        (status = "default", body = ErrorBody)))]
-#[patch("/api/v1/topics/{name}")]
-async fn alter(
-    caller: Caller,
-    name: Path<String>,
-    change: Result<Body<TopicChange>, actix_web::Error>,
-) -> Result<HttpResponse, actix_web::Error> {
-    // As on every route, a missing permission is reported before a fault of the body.
-    if !change.as_ref().is_ok_and(|change| change.configs.is_none() && change.partitions.is_some()) {
-        caller.require(Operation::AlterConfigs, ResourceType::Topic, &name).map_err(ApiError)?;
-    }
-    let TopicChange { configs: settings, partitions } = change?.into_inner();
-    match (&settings, partitions) {
-        (None, None) => return Err(ApiError::bad(&"the request needs `configs` or `partitions`").into()),
-        (_, None) => {}
-        (_, Some(count)) => {
-            caller.require(Operation::Alter, ResourceType::Topic, &name).map_err(ApiError)?;
-            // A count that will be refused must not leave the settings changed.
-            grow(&caller, &name, count, true).await?;
-        }
-    }
-    let mut undo = None;
-    if let Some(settings) = settings {
-        if settings.iter().any(|(key, value)| ends_tiering(key, value.as_deref())) {
-            undo = caller.undo_outlook(&name, Loss::RemoteRecords, None).await;
-        }
-        let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-        configs::alter_topic(&caller, &name, settings).await.map_err(ApiError)?;
-        caller.changed(format!("changed settings of topic {name}: {keys}"));
-    }
-    if let Some(count) = partitions {
-        grow(&caller, &name, count, false).await?;
-        caller.changed(format!("gave topic {name} {count} partitions"));
-    }
-    let values: Vec<ConfigValue> = configs::of_topic(&caller, &name).await.map_err(ApiError)?;
-    Ok(with_undo(HttpResponse::Ok(), &caller, &name, Loss::RemoteRecords, undo).await.json(values))
-}
-
-/// Raises the number of a topic's partitions to `count`. The present number is no error, so a request can be repeated.
-async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> Result<(), ApiError> {
-    if caller.node.directory.image().topic(name).is_some_and(|topic| topic.partition_count() == count) {
-        return Ok(());
-    }
-    let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = caller.call(&request.with_validate_only(validate_only), 3).await?;
-    response.results.iter().try_for_each(|result| ApiError::check(result.error_code, result.error_message.as_deref()))
 }
 
 /// Deletes a topic with its data. The header `Millrace-Undo` says whether and how that can be undone.
@@ -209,7 +164,7 @@ async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiE
 }
 
 /// Adds the header `Millrace-Undo`. `undo` is from before the change, and a point may have come since.
-async fn with_undo(
+pub(crate) async fn with_undo(
     mut response: HttpResponseBuilder,
     caller: &Caller,
     name: &str,
@@ -231,6 +186,6 @@ fn summary(topic: &MetadataResponseTopic) -> TopicSummary {
         id: topic.topic_id,
         internal: topic.is_internal,
         partitions: topic.partitions.len(),
-        replication_factor: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
+        replication_factor: topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(0),
     }
 }

@@ -5,14 +5,12 @@
 use std::fs::File;
 use std::io::Write;
 
+use actix_web::Error;
 use actix_web::body::{MessageBody, to_bytes};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::header::{CONTENT_TYPE, USER_AGENT};
+use actix_web::http::header::CONTENT_TYPE;
 use actix_web::middleware::Next;
-use actix_web::{Error, HttpMessage};
 use serde_json::json;
-
-use crate::caller::Caller;
 
 /// Appends a line of JSON with the method, path, status, content type and body.
 pub(crate) async fn record(
@@ -35,8 +33,5 @@ pub(crate) async fn record(
 fn file_for(request: &ServiceRequest) -> Option<File> {
     // Other releases would warn of a variable that begins with `MILLRACE_`.
     let path = if cfg!(debug_assertions) { std::env::var_os("TEST_MILLRACE_TRANSCRIPT") } else { None }?;
-    // Before the gate, only a request from a Kafka connection has a caller.
-    let is_command = request.extensions().contains::<Caller>()
-        || request.headers().get(USER_AGENT).is_some_and(|agent| agent == "millrace");
-    if is_command { File::options().append(true).open(path).ok() } else { None }
+    if crate::commands::is_command(request) { File::options().append(true).open(path).ok() } else { None }
 }

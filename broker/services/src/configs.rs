@@ -20,7 +20,7 @@ pub struct ConfigValue {
     pub key: String,
     /// The value in effect; `null` for a secret or a null.
     pub value: Option<String>,
-    /// Where the value comes from: `topic`, `broker`, `cluster`, `static` or `default`.
+    /// Where the value comes from: `topic`, `group`, `broker`, `cluster`, `static` or `default`.
     pub source: String,
     /// Whether it can only be changed by a restart.
     pub read_only: bool,
@@ -113,13 +113,19 @@ async fn describe(caller: &Caller, to: BrokerId, kind: Resource, name: &str) -> 
     Ok(values)
 }
 
-/// Sets and removes settings of a topic.
+/// Sets and removes settings of a topic, or only checks them.
 pub async fn alter_topic(
     caller: &Caller,
     name: &str,
     changes: BTreeMap<String, Option<String>>,
+    validate_only: bool,
 ) -> Result<(), ServiceError> {
-    alter(caller, caller.me(), Resource::Topic, name, changes, false).await
+    alter(caller, caller.me(), Resource::Topic, name, changes, validate_only).await
+}
+
+/// Returns every setting of a group. A group can have settings before its first member joins.
+pub async fn of_group(caller: &Caller, id: &str) -> Result<Vec<ConfigValue>, ServiceError> {
+    describe(caller, caller.me(), Resource::Group, id).await
 }
 
 /// Sets and removes settings of a group, or only checks them.
@@ -168,6 +174,7 @@ fn source(number: i8) -> &'static str {
         2 => "broker",
         3 => "cluster",
         4 => "static",
+        8 => "group",
         _ => "default",
     }
 }

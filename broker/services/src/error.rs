@@ -10,6 +10,8 @@ use millrace_types::{ErrorCode, Principal};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
+use crate::records::RecordResult;
+
 /// The future result of a service.
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, ServiceError>>;
 
@@ -53,6 +55,9 @@ pub struct ErrorBody {
     /// With status 412, the first condition that does not hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     condition: Option<Box<FailedCondition>>,
+    /// For a produce request of which no record is written, the outcome of each record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    results: Option<Box<[RecordResult]>>,
 }
 
 /// A condition of a write that does not hold.
@@ -71,7 +76,7 @@ pub(crate) struct FailedCondition {
 impl ServiceError {
     /// Creates an error with the name `error`.
     pub fn new(status: StatusCode, error: &str, message: String) -> Self {
-        Self { status, body: ErrorBody { error: error.to_owned(), message, condition: None } }
+        Self { status, body: ErrorBody { error: error.to_owned(), message, condition: None, results: None } }
     }
 
     /// The class of the error.
@@ -103,6 +108,17 @@ impl ServiceError {
     pub fn with_line(mut self, line: &str) -> Self {
         self.body.message = format!("{}\n  {line}", self.body.message);
         self
+    }
+
+    /// Adds the outcomes of the records of a produce request.
+    pub(crate) fn with_results(mut self, results: Vec<RecordResult>) -> Self {
+        self.body.results = Some(results.into());
+        self
+    }
+
+    /// The error for a result of the metadata core that does not belong to the command.
+    pub fn unexpected_result() -> Self {
+        Self::internal("the metadata core has answered with the result of another command".to_owned())
     }
 
     /// The error for an invalid request.
@@ -145,7 +161,7 @@ impl ServiceError {
 }
 
 /// Returns the HTTP status for a Kafka error.
-fn status(code: ErrorCode) -> StatusCode {
+pub(crate) fn status(code: ErrorCode) -> StatusCode {
     match code {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::UnknownTopicId
@@ -153,6 +169,7 @@ fn status(code: ErrorCode) -> StatusCode {
         | ErrorCode::ResourceNotFound => StatusCode::NOT_FOUND,
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
         ErrorCode::TopicAlreadyExists
         | ErrorCode::NonEmptyGroup

@@ -39,6 +39,7 @@ pub mod input;
 pub mod lag;
 pub mod mirrors;
 pub mod missing;
+pub mod moves;
 pub mod moving;
 pub mod offsets;
 pub mod operation;

@@ -44,12 +44,24 @@ pub struct NewOperation {
     /// For `drain`: begin it although the broker may not stop now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Only show the moves that it would make. Loads change, so a later rebalance may choose others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 impl NewOperation {
     /// A request without options.
     pub const fn of(kind: Kind, broker: Option<i32>) -> Self {
-        Self { kind, broker, with: None, replicas: None, reduce_replicas: false, bytes_per_second: None, force: false }
+        Self {
+            kind,
+            broker,
+            with: None,
+            replicas: None,
+            reduce_replicas: false,
+            bytes_per_second: None,
+            force: false,
+            dry_run: false,
+        }
     }
 
     /// Validates the request, and converts it to the form that the metadata log stores.
@@ -57,7 +69,7 @@ impl NewOperation {
     /// # Errors
     /// Names a field that is missing, out of range, or meaningless for the kind.
     pub fn aim(self) -> Result<OperationKind, &'static str> {
-        let Self { kind, broker, with, replicas, reduce_replicas, bytes_per_second, force } = self;
+        let Self { kind, broker, with, replicas, reduce_replicas, bytes_per_second, force, .. } = self;
         let faults = [
             (with.is_some() && kind != Kind::Replace, "only `replace` takes `with`"),
             (replicas.is_some() && kind != Kind::Rebalance, "only `rebalance` takes `replicas`"),

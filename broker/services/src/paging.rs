@@ -23,6 +23,7 @@ pub struct Paging {
     /// The number of rows to skip.
     offset: Option<usize>,
     /// The most rows, up to 1,000.
+    #[param(maximum = 1000)]
     limit: Option<usize>,
 }
 

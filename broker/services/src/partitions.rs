@@ -58,10 +58,18 @@ pub(crate) struct LocalReplica {
     log_end_epoch: i32,
 }
 
-/// The partitions of a topic.
-pub fn list(caller: Caller, name: String) -> Reply<'static, Vec<Partition>> {
+/// One partition of a topic.
+pub async fn describe(caller: Caller, name: String, number: i32) -> Result<Partition, ServiceError> {
+    let text = format!("there is no partition {name}-{number}");
+    let found = list(caller, name, Some(number)).await?.pop();
+    found.ok_or_else(|| ServiceError::missing(ErrorCode::UnknownTopicOrPartition, text))
+}
+
+/// The partitions of a topic, or `only` one of them.
+pub fn list(caller: Caller, name: String, only: Option<i32>) -> Reply<'static, Vec<Partition>> {
     Box::pin(async move {
-        let topic = metadata(&caller, &name).await?;
+        let mut topic = metadata(&caller, &name).await?;
+        topic.partitions.retain(|partition| only.is_none_or(|number| number == partition.partition_index));
         let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();
         let wanted = Partitions::from([(name.clone(), numbers)]);
         let (earliest, latest, mut tiers) = join3(

@@ -27,7 +27,7 @@ pub struct TopicSummary {
     pub internal: bool,
     /// Number of partitions.
     pub partitions: usize,
-    /// Number of replicas of each partition.
+    /// Number of replicas of each partition; the least, if the partitions differ.
     pub replication_factor: usize,
 }
 
@@ -38,7 +38,7 @@ impl TopicSummary {
             id: topic.public_id().0,
             internal: topic.internal,
             partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
+            replication_factor: topic.partitions.iter().map(|one| one.present_replicas().len()).min().unwrap_or(0),
         }
     }
 }

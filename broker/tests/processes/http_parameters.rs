@@ -1,9 +1,11 @@
-//! Tests that no HTTP route ignores a part of a change, or guesses at a value.
+//! Tests that no HTTP route ignores a part of a request, guesses at a value, or calls a failure a success.
 
 use serde_json::{Value, json};
 
 use crate::admin_login::{Answer, Http};
 use crate::common::{Broker, until};
+
+const ACLS: [&str; 2] = ["authorizer.class.name=standard", "super.users=User:ANONYMOUS"];
 
 #[track_caller]
 fn assert_refused(answer: &Answer, cause: &str, request: &str) {
@@ -28,19 +30,96 @@ fn every_route_refuses_the_parts_that_it_does_not_declare() {
             } else {
                 walk(&http, &method.to_uppercase(), &path, operation);
             }
+            if method != "get" && template.contains('{') {
+                aim_at_nothing(&http, &document, &method.to_uppercase(), template);
+            }
         }
     }
     assert_eq!(http.get("topics/1").status, 200);
+}
+
+/// The changes that need no resource of the name in their path, since they create it or its settings.
+const CREATING: [&str; 2] = ["PUT /api/v1/queues/{id}", "PATCH /api/v1/groups/{id}/configs"];
+
+/// Sends the example of an operation to a resource that does not exist, where no part of it can succeed.
+fn aim_at_nothing(http: &Http, document: &Value, method: &str, template: &str) {
+    if CREATING.contains(&format!("{method} {template}").as_str()) {
+        return;
+    }
+    let parts: Vec<&str> = template.split('/').map(|part| if part.starts_with('{') { "404" } else { part }).collect();
+    let content = document["paths"][template][method.to_lowercase()]["requestBody"]["content"].as_object();
+    let body = content.and_then(|all| all.iter().next()).and_then(|(media, content)| {
+        let schema = document.pointer(content["schema"]["$ref"].as_str()?.trim_start_matches('#'))?;
+        Some((http.with("Content-Type", media), schema["examples"][0].clone()))
+    });
+    let (http, example) = body.unwrap_or_else(|| (http.clone(), Value::Null));
+    let answer = http.send(method, &parts.join("/"), &example);
+    assert!(answer.status >= 400, "{method} {template}: {answer:?}");
+    assert!(!answer.body.to_string().contains("field `"), "the example of {method} {template}: {answer:?}");
+}
+
+#[test]
+fn a_produce_request_fails_unless_a_record_is_written() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start(folder.path(), &[]);
+    assert_eq!(broker.connect().create_topic("t", 1, &[("max.message.bytes", "1000")]), 0);
+    let native = Http::to(&broker);
+    let proxy = native.with("Content-Type", "application/vnd.kafka.json.v2+json");
+    let large = json!({"value": "x".repeat(5_000)});
+    for (http, path, outcomes) in [
+        (&native, "topics/t/records", "results"),
+        (&proxy, "/topics/t", "offsets"),
+        (&proxy, "/topics/t/partitions/0", "offsets"),
+    ] {
+        for (records, status) in [(json!([large, large]), 413), (json!([large, {"value": "x"}]), 200)] {
+            let answer = http.send("POST", path, &json!({"records": records}));
+            assert_eq!(
+                (answer.status, answer.body[outcomes].as_array().map(Vec::len)),
+                (status, Some(2)),
+                "{answer:?}"
+            );
+        }
+    }
+    assert_eq!(native.get("topics/t/partitions/0").body["high_watermark"], 3);
+}
+
+#[test]
+fn each_parameter_of_the_list_of_acls_selects() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start(folder.path(), &ACLS);
+    let http = Http::to(&broker);
+    let usual = json!({"principal": "User:a", "operation": "READ", "resource_type": "TOPIC", "resource_name": "t"});
+    let others = [
+        ("principal", "User:b"),
+        ("operation", "WRITE"),
+        ("resource_type", "GROUP"),
+        ("resource_name", "u"),
+        ("pattern_type", "PREFIXED"),
+        ("host", "127.0.0.1"),
+        ("permission", "DENY"),
+    ];
+    for (field, value) in others {
+        let mut acl = usual.clone();
+        acl[field] = value.into();
+        assert!(http.send("POST", "acls", &acl).status < 300);
+    }
+    for (field, value) in others {
+        let listed = http.get(&format!("acls?{field}={value}")).body;
+        assert!(listed[0][field] == value && listed[1].is_null(), "{field}: {listed}");
+    }
+    assert_eq!(
+        ["acls?principal=", "acls?principal=User:b&operation=write"].map(|it| http.get(it).body),
+        [json!([]), json!([])]
+    );
 }
 
 fn walk(http: &Http, method: &str, path: &str, operation: &Value) {
     let refused = |http: &Http, query: &str, body: &Value, cause: &str| {
         assert_refused(&http.send(method, &format!("{path}{query}"), body), cause, &format!("{method} {path}{query}"));
     };
-    if method != "GET" {
-        refused(http, "?dry_run=true", &Value::Null, "dry_run");
-        refused(http, "?validate_only", &Value::Null, "validate_only");
-    }
+    refused(http, "?dry_run=true", &Value::Null, "dry_run");
+    refused(http, "?validate_only", &Value::Null, "validate_only");
+    refused(http, "?owner=me", &Value::Null, "owner");
     let parameters = operation["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
     for parameter in parameters.iter().filter(|it| it["in"] == "query") {
         let name = parameter["name"].as_str().expect("a name");
@@ -78,7 +157,7 @@ fn walk(http: &Http, method: &str, path: &str, operation: &Value) {
 #[test]
 fn usual_values_are_taken_and_ambiguous_ones_are_refused() {
     let folder = tempfile::tempdir().expect("a directory");
-    let broker = Broker::start(folder.path(), &["offsets.topic.num.partitions=1"]);
+    let broker = Broker::start(folder.path(), &[&ACLS[..], &["offsets.topic.num.partitions=1"]].concat());
     let http = Http::to(&broker);
     let configs = json!({"cleanup.policy": "compact", "conditional.append.enable": true, "retention.ms": 60_000});
     assert_eq!(http.send("POST", "topics", &json!({"name": "s", "partitions": 1, "configs": configs})).status, 201);
@@ -95,6 +174,8 @@ fn usual_values_are_taken_and_ambiguous_ones_are_refused() {
         ("PATCH", "topics/s", json!({"configs": {"retention.ms": []}}), "configs.retention.ms: "),
         ("DELETE", "topics/s/records?before=end&partition=", Value::Null, "partition: "),
         ("DELETE", "topics/s/records", Value::Null, "the parameter `before`"),
+        ("GET", "topics/s?100%", Value::Null, "100%"),
+        ("GET", "acls?operation=", Value::Null, "operation"),
         ("GET", "groups?state=idle", Value::Null, "Stable"),
         ("DELETE", "/registry/subjects/s/", Value::Null, "is empty"),
         ("GET", "cluster/may-stop?brokr=2", Value::Null, "brokr"),
@@ -109,7 +190,6 @@ fn usual_values_are_taken_and_ambiguous_ones_are_refused() {
         [Some(1), Some(0)]
     );
     for (method, path, ignored) in [
-        ("GET", "topics/s?t=1&100%", "t, 100%"),
         ("GET", "topics/s/records?_=1&pretty", "_, pretty"),
         ("DELETE", "topics/s/keys/a?trace_id=1&dry_run=False", "trace_id, dry_run"),
     ] {

@@ -39,6 +39,7 @@ mod garbage_requests;
 #[cfg(target_os = "linux")]
 mod growth;
 mod healing;
+mod http_operating;
 mod http_parameters;
 mod idle_groups;
 mod idle_log;

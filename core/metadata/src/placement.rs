@@ -114,11 +114,11 @@ fn deciding_rack<'a>(image: &'a Image, replicas: &[BrokerId], witness: Option<Br
     voters().filter_map(|id| rack_of(image, id)).find(|rack| all >= 3 && 2 * count_in(image, rack, voters()) >= all)
 }
 
-fn rack_of(image: &Image, broker: BrokerId) -> Option<&str> {
+pub(crate) fn rack_of(image: &Image, broker: BrokerId) -> Option<&str> {
     image.broker(broker)?.rack.as_deref()
 }
 
-fn count_in(image: &Image, rack: &str, brokers: impl Iterator<Item = BrokerId>) -> usize {
+pub(crate) fn count_in(image: &Image, rack: &str, brokers: impl Iterator<Item = BrokerId>) -> usize {
     brokers.filter(|id| rack_of(image, *id) == Some(rack)).count()
 }
 

@@ -73,6 +73,20 @@ pub struct Redriven {
     pub ends: Vec<i64>,
 }
 
+impl Redriven {
+    /// Returns the causes if there were dead letters, and none of them was sent or discarded.
+    fn failure(&self) -> Option<String> {
+        let Self { lost, refused, .. } = self;
+        let lost = (*lost > 0).then(|| format!("{lost} job(s) could not be sent: their records are gone"));
+        let refused = self
+            .refusal
+            .as_ref()
+            .map(|why| format!("{refused} job(s) were refused, and stay dead until the next redrive: {why}"));
+        let causes: Vec<String> = lost.into_iter().chain(refused).collect();
+        (self.sent + self.discarded == 0 && !causes.is_empty()).then(|| causes.join("; "))
+    }
+}
+
 /// The job of a dead letter.
 enum Found {
     /// Its partition and its record.
@@ -402,7 +416,12 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
         // The next redrive begins behind these dead letters, so it will not report them.
         let before = format!("Before that, it has sent {sent} job(s), and skipped {lost} whose records are gone.");
         result.map_err(|error| if sent + lost > 0 { error.with_line(&before) } else { error })?;
-        Ok(run.done)
+        // A step of a longer redrive is no failure, since the next step may send jobs.
+        let is_whole = asked.ends.is_none() && run.done.remaining == 0;
+        match run.done.failure() {
+            Some(text) if is_whole => Err(ServiceError::new(StatusCode::CONFLICT, "NO_JOB_SENT", text)),
+            _ => Ok(run.done),
+        }
     })
 }
 

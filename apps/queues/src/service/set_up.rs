@@ -145,7 +145,7 @@ async fn configure_topic(caller: &Caller, name: &str, mut changes: Changes, forc
     }
     let reset_guard = switch_guard_off(QUEUE_GUARD_ENABLE.name, force, old, &mut changes);
     for changes in [changes].into_iter().chain(reset_guard) {
-        alter_topic(caller, name, changes).await.map_err(name_force)?;
+        alter_topic(caller, name, changes, false).await.map_err(name_force)?;
     }
     Ok(())
 }

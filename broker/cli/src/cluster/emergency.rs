@@ -57,7 +57,7 @@ pub(super) fn config(flags: &AdminFlags, args: &ConfigArgs) -> Result<(), CliErr
 pub(super) fn move_partition(flags: &AdminFlags, args: &MoveArgs) -> CliResult {
     let MoveArgs { topic, partition, to, leader, no_wait } = args;
     let path = format!("topics/{}/partitions", segment(topic));
-    let wanted = json!(PartitionMove { replicas: to.clone(), leader: *leader });
+    let wanted = json!(PartitionMove { replicas: to.clone(), leader: *leader, dry_run: false });
     flags.ask::<()>("PATCH", &format!("{path}/{partition}"), Some(&wanted))?;
     if *no_wait {
         return quietly(print(flags.json, &wanted, || format!("the move of {topic}-{partition} has begun")));

@@ -7,6 +7,7 @@
 //! field, header, media type or successful status fails the test. `testing/checks/run.sh openapi BINARY` lets three
 //! generated clients call every operation, so a new route needs a call in `testing/checks/openapi.py`.
 
+mod choices;
 mod common;
 mod names;
 
@@ -18,8 +19,10 @@ use utoipa::OpenApi;
 
 use crate::route::{Description, Route, RouteAccess, Rule};
 
-/// Describes the bodies that have no Rust type, as merge patches (RFC 7396) of the derived document.
-pub(crate) const PATCHES: [&str; 2] = [include_str!("general.json"), include_str!("records.json")];
+/// Merge patches (RFC 7396) of the derived document: the bodies that have no Rust type, and the examples and limits of
+/// requests. A patch names a parameter as the member of an object.
+pub(crate) const PATCHES: [&str; 3] =
+    [include_str!("general.json"), include_str!("records.json"), include_str!("requests.json")];
 
 #[derive(OpenApi)]
 #[openapi(
@@ -28,7 +31,7 @@ pub(crate) const PATCHES: [&str; 2] = [include_str!("general.json"), include_str
         description = "Health, metrics and administration of a Millrace broker. With a login, send HTTP Basic or \
                        Bearer, or with SSL a client certificate. HEAD is supported wherever GET is. The field \
                        `x-events` of a stream has the schemas of its events. Any response may have the header \
-                       `Millrace-Ignored-Parameters`, with the names of unknown parameters.",
+                       `Millrace-Ignored-Parameters`, with the names of harmless parameters that had no effect.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     components(schemas(ErrorBody))
@@ -66,6 +69,7 @@ pub(crate) fn describe(routes: Vec<Route>, patches: &[&str]) -> Value {
     for patch in patches.iter().copied().flat_map(serde_json::from_str::<Value>) {
         merge(&mut whole, patch);
     }
+    choices::add(&mut whole);
     names::restrict(&mut whole);
     whole
 }
@@ -78,6 +82,13 @@ fn merge(target: &mut Value, patch: Value) {
                     fields.remove(&name);
                 } else {
                     merge(fields.entry(name).or_insert(Value::Null), change);
+                }
+            }
+        }
+        (Value::Array(parameters), Value::Object(changes)) if parameters.iter().all(|it| it["in"].is_string()) => {
+            for (name, change) in changes {
+                if let Some(parameter) = parameters.iter_mut().find(|parameter| parameter["name"] == name) {
+                    merge(parameter, change);
                 }
             }
         }

@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 /// Any text but the empty one, `.` and `..`. Not all generators know a lookahead.
 const NAME: &str = "^([^.]|[.][^.]|[.][.].).*$";
 
+/// Kafka's rule for the name of a topic, again without `.` and `..`.
+const TOPIC: &str = "^([.]{0,2}[a-zA-Z0-9_-]|[.]{3})[a-zA-Z0-9._-]*$";
+
 const KEY_IN_PATH: &str = "A request that is written by hand may append the key to the path instead.";
 
 /// Restricts the names in all paths. A key can be any text, so it leaves the path.
@@ -27,6 +30,9 @@ pub(super) fn restrict(document: &mut Value) {
                 } else if method == "delete" && parameter["name"] == "version" {
                     parameter["description"] = "The version's number, or -1 for the latest".into();
                     parameter["schema"] = json!({"type": "integer", "format": "int32"});
+                } else if parameter["in"] == "path" && parameter["name"] == "name" && path.contains("/topics/") {
+                    parameter["schema"] = json!({"type": "string", "pattern": TOPIC, "maxLength": 249});
+                    parameter["example"] = "orders".into();
                 } else if parameter["in"] == "path" && parameter["schema"]["type"] != "integer" {
                     parameter["schema"] = json!({"type": "string", "pattern": NAME});
                 }

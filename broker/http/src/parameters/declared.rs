@@ -1,12 +1,14 @@
 //! The parameters and headers that one route takes.
 
+use std::rc::Rc;
+
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 use serde_json::{Value, json};
-use utoipa::openapi::path::Operation;
 
 use super::query;
 use crate::error::ApiError;
+use crate::route::Description;
 
 /// The headers by which clients limit a change, also with the prefix `x-`. Proxies add many others, which must pass.
 const LIMITING_HEADERS: [&str; 12] = [
@@ -36,11 +38,6 @@ const REGISTRY_EXTRAS: [&str; 8] =
 const REGISTRY_FILTERS: [&str; 7] =
     ["contextPrefix", "deletedOnly", "latestOnly", "limit", "offset", "subject", "subjectPrefix"];
 
-/// The reads that refuse an unknown parameter, since with a misspelled one they would answer another question.
-const STRICT_READS: &str = "cluster/configs cluster/may-stop history session topics topics/{name}/keys \
-    topics/{name}/keys/{key} topics/{name}/locks topics/{name}/locks/{key} topics/{name}/records \
-    topics/{name}/restore topics/{name}/tail topics/{name}/timeline topics/{name}/undo topics/{name}/watch";
-
 /// The most names in the header of ignored parameters. Proxies refuse a response with a large head.
 const IGNORED_MAX: usize = 16;
 
@@ -52,6 +49,8 @@ pub(crate) struct Declared {
     /// The template of the route's path.
     path: String,
     pub(super) takes_body: bool,
+    /// The names of the query's parameters and of the body's fields.
+    pub(super) fields: Rc<[String]>,
 }
 
 /// The query of a request that may pass.
@@ -115,7 +114,7 @@ fn decoded(encoded: &str) -> Result<String, ApiError> {
 }
 
 impl Declared {
-    pub(super) fn of(operation: &Operation, path: String) -> Self {
+    pub(super) fn of(Description { operation, schemas }: &Description, path: String) -> Self {
         let mut declared = Self { path, takes_body: operation.request_body.is_some(), ..Self::default() };
         for parameter in operation.parameters.iter().flatten() {
             let name = parameter.name.clone();
@@ -126,6 +125,11 @@ impl Declared {
                 _ => {}
             }
         }
+        let body = json!(operation.request_body);
+        let named = body["content"]["application/json"]["schema"]["$ref"].as_str().and_then(|it| it.rsplit('/').next());
+        let schema = json!(schemas.iter().find(|(name, _)| Some(name.as_str()) == named).map(|(_, schema)| schema));
+        let of_body = schema["properties"].as_object().into_iter().flatten().map(|(name, _)| name);
+        declared.fields = declared.query.iter().map(|(name, _)| name).chain(of_body).cloned().collect();
         declared
     }
 
@@ -170,10 +174,8 @@ impl Declared {
     }
 
     fn may_ignore(&self, method: &Method, name: &str, value: &str) -> bool {
-        let is_strict = STRICT_READS.split(' ').any(|it| self.path.strip_prefix("/api/v1/") == Some(it));
         let writes_subject = method != Method::DELETE && self.path.contains("{subject}");
         HARMLESS.contains(&name)
-            || (method.is_safe() && !is_strict)
             || (["dry_run", "validate_only"].contains(&name) && value.eq_ignore_ascii_case("false"))
             || (self.is_registry() && REGISTRY_EXTRAS.contains(&name))
             || (writes_subject && REGISTRY_FILTERS.contains(&name))

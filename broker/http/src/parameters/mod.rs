@@ -1,14 +1,17 @@
 //! Checks each request against the declarations of its route, of which the OpenAPI document is made too.
 //!
-//! A handler sees only the parts that it asks for. Any other part could have limited a change, so it is refused here.
+//! A handler sees only the parts that it asks for. Any other part could have limited a change or a list, so it is
+//! refused here.
 //!
 //! Handlers take JSON as `Body`, with a type that denies unknown fields.
 
+mod advice;
 pub mod body;
 mod declared;
 pub mod query;
 
 use std::cell::LazyCell;
+use std::rc::Rc;
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -41,7 +44,7 @@ impl Declarations {
     pub(crate) fn add(&mut self, rule: &Rule, describe: impl FnOnce() -> Description + 'static) {
         if is_checked(rule.method, &rule.path) {
             let path = rule.path.clone();
-            let declare: Box<dyn FnOnce() -> Declared> = Box::new(move || Declared::of(&describe().operation, path));
+            let declare: Box<dyn FnOnce() -> Declared> = Box::new(move || Declared::of(&describe(), path));
             self.0.push(Entry { method: rule.method, path: rule.path.clone(), declared: LazyCell::new(declare) });
         }
     }
@@ -66,8 +69,12 @@ pub(crate) async fn admit(
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse, Error> {
     match check(&mut request).await {
-        Ok(ignored) => {
+        Ok(Checked { ignored, fields }) => {
+            let is_command = crate::commands::is_command(&request);
             let mut response = next.call(request).await?.map_into_boxed_body();
+            if response.status().is_client_error() && !is_command && !fields.is_empty() {
+                response = advice::name_fields(response, &fields).await;
+            }
             if !ignored.is_empty()
                 && let Ok(names) = HeaderValue::from_str(&ignored.join(", "))
             {
@@ -79,14 +86,23 @@ pub(crate) async fn admit(
     }
 }
 
-/// Returns the names of the parameters that it has removed.
-async fn check(request: &mut ServiceRequest) -> Result<Vec<String>, ApiError> {
+/// A request that may pass.
+#[derive(Default)]
+struct Checked {
+    /// The names of the parameters that were removed.
+    ignored: Vec<String>,
+    /// The parameters and fields that its route takes.
+    fields: Rc<[String]>,
+}
+
+async fn check(request: &mut ServiceRequest) -> Result<Checked, ApiError> {
     let all = request.app_data::<Declarations>().ok_or_else(ApiError::unchecked)?;
     let Some(declared) = all.find(request.method().as_str(), request.match_info().as_str()) else {
-        return Ok(Vec::new());
+        return Ok(Checked::default());
     };
     let Admitted { query, ignored } = declared.check(request.request())?;
     let takes_body = declared.takes_body;
+    let fields = Rc::clone(&declared.fields);
     if query != request.query_string() {
         let target = format!("{}?{query}", request.path());
         request.head_mut().uri = target.parse().map_err(|error| ApiError::bad(&error))?;
@@ -95,7 +111,7 @@ async fn check(request: &mut ServiceRequest) -> Result<Vec<String>, ApiError> {
         let payload = request.take_payload();
         body::refuse(request.request(), payload).await?;
     }
-    Ok(ignored)
+    Ok(Checked { ignored, fields })
 }
 
 /// Refuses a path that ends with a slash. Clients make one of a name that is empty, `.` or `..`, and without the slash

@@ -27,7 +27,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name"),
         ("Content-Encoding" = Option<String>, Header, description = "`gzip` for a compressed body")),
     request_body = NewRecords,
-    responses((status = 200, description = "The outcome of each record", body = Produced),
+    responses((status = 200, description = "At least one record is written", body = Produced),
         (status = 412, description = "A condition does not hold", body = ErrorBody),
         (status = "default", description = "An error", body = ErrorBody)))]
 #[post("/api/v1/topics/{name}/records")]

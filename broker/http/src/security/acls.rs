@@ -7,7 +7,7 @@ use actix_web::{HttpResponse, delete, get, post};
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_client::core::admin::acls;
 use millrace_services::error::{ErrorBody, ServiceError};
-use millrace_types::acl::{Acl, AclFilter, Operation, PatternType, Permission, WILDCARD};
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::{ErrorCode, UnknownName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -64,9 +64,6 @@ impl AclRule {
     }
 
     fn to_acl(&self) -> Result<Acl, ApiError> {
-        fn parse<T: FromStr<Err = UnknownName>>(name: &str) -> Result<T, ApiError> {
-            name.parse().map_err(|error| ApiError::bad(&error))
-        }
         Ok(Acl {
             principal: self.principal.clone(),
             operation: parse(&self.operation)?,
@@ -79,6 +76,49 @@ impl AclRule {
     }
 }
 
+/// The ACLs to list. Each parameter must equal the field of an ACL, so `User:*` selects only the ACLs for all users.
+#[derive(Debug, Deserialize, IntoParams)]
+struct AclSelection {
+    /// The user, as `User:alice`, or `Group:x`.
+    principal: Option<String>,
+    /// The operation, such as `READ`.
+    operation: Option<String>,
+    /// The kind of the resource, such as `TOPIC`.
+    resource_type: Option<String>,
+    /// The name of the resource, or the prefix.
+    resource_name: Option<String>,
+    /// `LITERAL` or `PREFIXED`.
+    pattern_type: Option<String>,
+    /// The client's IP address, a range, or `*`.
+    host: Option<String>,
+    /// `ALLOW` or `DENY`.
+    permission: Option<String>,
+}
+
+impl AclSelection {
+    /// Removes the ACLs that are not selected. An empty value, as from an unset variable of a script, selects none.
+    fn apply(&self, acls: &mut Vec<Acl>) -> Result<(), ApiError> {
+        let operation = self.operation.as_deref().map(parse).transpose()?;
+        let resource_type = self.resource_type.as_deref().map(parse).transpose()?;
+        let pattern_type = self.pattern_type.as_deref().map(parse).transpose()?;
+        let permission = self.permission.as_deref().map(parse).transpose()?;
+        acls.retain(|acl| {
+            self.principal.as_ref().is_none_or(|wanted| *wanted == acl.principal)
+                && self.resource_name.as_ref().is_none_or(|wanted| *wanted == acl.resource_name)
+                && self.host.as_ref().is_none_or(|wanted| *wanted == acl.host)
+                && operation.is_none_or(|wanted: Operation| wanted == acl.operation)
+                && resource_type.is_none_or(|wanted: ResourceType| wanted == acl.resource_type)
+                && pattern_type.is_none_or(|wanted: PatternType| wanted == acl.pattern_type)
+                && permission.is_none_or(|wanted: Permission| wanted == acl.permission)
+        });
+        Ok(())
+    }
+}
+
+fn parse<T: FromStr<Err = UnknownName>>(name: &str) -> Result<T, ApiError> {
+    name.parse().map_err(|error| ApiError::bad(&error))
+}
+
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -89,16 +129,17 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// All ACLs.
-#[utoipa::path(tag = "security",
+/// The ACLs that equal all given parameters.
+#[utoipa::path(tag = "security", params(AclSelection),
     responses((status = 200, body = [AclRule]), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/acls")]
-async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
+async fn list(caller: Caller, selection: Query<AclSelection>) -> Result<Json<Vec<AclRule>>, ApiError> {
     let RequestKind::DescribeAcls(request) = acls::describe(&AclFilter::default()) else { unreachable!() };
     let response = caller.call(&request, 3).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
     let all = acls::described(ResponseKind::DescribeAcls(response));
-    let all = all.map_err(|error| ServiceError::internal(error.to_string()))?;
+    let mut all = all.map_err(|error| ServiceError::internal(error.to_string()))?;
+    selection.apply(&mut all)?;
     Ok(Json(all.iter().map(AclRule::of).collect()))
 }
 

@@ -44,6 +44,7 @@ pub(crate) struct NewUser {
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new(list, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(describe, RouteAccess::Cluster(Operation::Describe)),
         Route::new(set, RouteAccess::Cluster(Operation::Alter)),
         Route::new(delete, RouteAccess::Cluster(Operation::Alter)),
     ]
@@ -61,6 +62,26 @@ async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
         User { name: user.user.to_string(), mechanisms: mechanisms.map(ScramMechanism::name).collect() }
     });
     Ok(Json(users.collect()))
+}
+
+/// One user.
+#[utoipa::path(tag = "security", params(("name", description = "The user's name")),
+    responses((status = 200, body = User), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/users/{name}")]
+async fn describe(caller: Caller, name: Path<String>) -> Result<Json<User>, ApiError> {
+    let mechanisms = stored_mechanisms(&caller, &name)?.into_iter().map(ScramMechanism::name).collect();
+    Ok(Json(User { name: name.into_inner(), mechanisms }))
+}
+
+/// Returns the mechanisms for which a user has a credential. Without any, the user does not exist.
+fn stored_mechanisms(caller: &Caller, name: &str) -> Result<Vec<ScramMechanism>, ApiError> {
+    let image = caller.node.directory.image();
+    let all = ScramMechanism::EVERY.iter().copied();
+    let stored: Vec<_> = all.filter(|one| image.security().credential(name, *one).is_some()).collect();
+    if stored.is_empty() {
+        return Err(ApiError::missing(ErrorCode::ResourceNotFound, format!("there is no user {name}")));
+    }
+    Ok(stored)
 }
 
 /// Creates a user, or changes its password. The password is valid for both SCRAM mechanisms, PLAIN and HTTP.
@@ -101,13 +122,9 @@ async fn set(caller: Caller, user: Body<NewUser>) -> Result<HttpResponse, ApiErr
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/users/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
-    let image = caller.node.directory.image();
-    let stored = ScramMechanism::EVERY.iter().filter(|one| image.security().credential(&name, **one).is_some());
+    let stored = stored_mechanisms(&caller, &name)?.into_iter();
     let deletion = ScramCredentialDeletion::default().with_name(text(&name));
-    let deletions: Vec<_> = stored.map(|mechanism| deletion.clone().with_mechanism(mechanism.code())).collect();
-    if deletions.is_empty() {
-        return Err(ApiError::missing(ErrorCode::ResourceNotFound, format!("there is no user {name}")));
-    }
+    let deletions = stored.map(|mechanism| deletion.clone().with_mechanism(mechanism.code())).collect();
     alter(&caller, &AlterUserScramCredentialsRequest::default().with_deletions(deletions)).await
 }
 

@@ -67,7 +67,7 @@ pub(crate) struct Member {
 
 /// The position of a group in a partition.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CommittedOffset {
+pub struct CommittedOffset {
     /// The topic.
     topic: String,
     /// The partition.
@@ -155,6 +155,17 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend, has_members)),
         })
     })
+}
+
+/// The offsets of a group with their lag, in all topics or in one.
+pub async fn group_offsets(
+    caller: Caller,
+    id: String,
+    topic: Option<String>,
+) -> Result<Vec<CommittedOffset>, ServiceError> {
+    let mut offsets = describe_group(caller, id).await?.offsets;
+    offsets.retain(|row| topic.as_ref().is_none_or(|topic| *topic == row.topic));
+    Ok(offsets)
 }
 
 /// Returns the state and the details of a streams group. The coordinator refuses a caller who may not describe all

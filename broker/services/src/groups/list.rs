@@ -80,11 +80,21 @@ pub struct GroupFilter {
 pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply<'static, GroupList> {
     Box::pin(async move {
         let order = paging.order(&["id", "state", "lag", "lag_seconds", "members"])?;
-        let ((listed, unknown), (mut sampled, _)) = join(all(&caller), history::groups(&caller, |_| true)).await;
+        let ((listed, mut unknown), (mut sampled, unsampled)) =
+            join(all(&caller), history::groups(&caller, |_| true)).await;
         let rows = listed.into_values().filter(|group| paging.matches(&group.summary.id));
         let mut rows: Vec<GroupRow> = rows.map(|group| row(sampled.remove(&group.summary.id), group)).collect();
         if let Some(topic) = filter.topic.as_ref().filter(|topic| !topic.is_empty()) {
             rows.retain(|row| row.topics.contains(topic));
+            // Only a sample tells which topics a group reads.
+            for (coordinator, partitions) in coordinators::of_topic(&caller, CONSUMER_OFFSETS) {
+                let coordinator = coordinator.map(|broker| broker.0);
+                if let Some(missing) = unsampled.iter().find(|missing| missing.broker == coordinator)
+                    && unknown.iter().all(|known| known.coordinator != coordinator)
+                {
+                    unknown.push(UnknownGroups { coordinator, partitions, reason: missing.reason.clone() });
+                }
+            }
         }
         if let Some(state) = filter.state.as_ref().filter(|state| !state.is_empty()) {
             let known = STATES.split(", ").find(|known| known.eq_ignore_ascii_case(&state.replace('_', "")));

@@ -1,5 +1,6 @@
-//! Lists and changes groups, and lists the transactions that hold them back.
+//! Lists and changes groups, and lists and aborts the transactions that hold them back.
 
+mod abort;
 mod describe;
 mod idle;
 mod list;
@@ -9,7 +10,8 @@ mod summary;
 mod target;
 mod transactions;
 
-pub use describe::{GroupDescription, describe_group};
+pub use abort::abort_transaction;
+pub use describe::{CommittedOffset, GroupDescription, describe_group, group_offsets};
 pub(crate) use idle::idle_concern;
 pub use list::{GroupFilter, GroupList, list_groups};
 pub use remove::{DeletedOffsets, delete_group, delete_offsets};

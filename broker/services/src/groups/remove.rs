@@ -27,8 +27,8 @@ pub fn delete_group(caller: Caller, id: String) -> Reply<'static, ()> {
                     ServiceError::check(result.error_code, Some("the group has members; stop them first"))?
                 }
                 ErrorCode::PolicyViolation => {
-                    let text =
-                        "the group is a queue with unfinished jobs; `millrace queue delete GROUP --force` deletes it";
+                    let text = "the group is a queue with unfinished jobs; `millrace queue delete GROUP --force` deletes it, \
+                         as does `DELETE /api/v1/queues/{id}?force=true`";
                     ServiceError::check(result.error_code, Some(&fill(text, &[("GROUP", &id)])))?
                 }
                 _ => ServiceError::check(result.error_code, None)?,

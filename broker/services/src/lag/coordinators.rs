@@ -14,6 +14,10 @@ use crate::error::ServiceError;
 /// How long a page waits for another broker. A hung broker is reachable but never answers.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The key types of FindCoordinator.
+const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
+
 /// The reason why the partitions that [`of_topic`] lists under `None` cannot be asked.
 pub(crate) const NO_LEADER: &str = "these partitions have no reachable leader";
 
@@ -47,9 +51,18 @@ pub(crate) async fn of_group(caller: &Caller, group: &str) -> Result<Option<Brok
 
 /// Returns the coordinator of a group. The first call in a cluster creates `__consumer_offsets`.
 pub async fn find(caller: &Caller, group: &str) -> Result<BrokerId, ServiceError> {
-    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_string(group.into())]);
-    let found = caller.call(&request, 4).await?.coordinators.into_iter().next();
-    let found = found.ok_or_else(|| ServiceError::bad(&"the broker's response has no group"))?;
+    of_key(caller, GROUP_KEY, group).await
+}
+
+/// Returns the coordinator of a transactional id. The first call in a cluster creates `__transaction_state`.
+pub(crate) async fn of_transaction(caller: &Caller, id: &str) -> Result<BrokerId, ServiceError> {
+    of_key(caller, TRANSACTION_KEY, id).await
+}
+
+async fn of_key(caller: &Caller, key_type: i8, key: &str) -> Result<BrokerId, ServiceError> {
+    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_string(key.into())]);
+    let found = caller.call(&request.with_key_type(key_type), 4).await?.coordinators.into_iter().next();
+    let found = found.ok_or_else(|| ServiceError::bad(&"the broker's response has no coordinator"))?;
     ServiceError::check(found.error_code, found.error_message.as_deref())?;
     Ok(BrokerId(found.node_id.0))
 }

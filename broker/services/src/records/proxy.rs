@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::documents::list;
 use super::topic::Topic;
-use super::writing::{Outcome, produce};
+use super::writing::{Outcome, produce, total_failure};
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
 use crate::input::{self, compact};
@@ -132,8 +132,12 @@ fn respond(result: Result<Vec<Outcome>, Refusal>) -> (StatusCode, Bytes) {
     };
     let (code, body) = match result {
         Ok(outcomes) => {
+            let failure = total_failure(&outcomes).map(refusal);
             let offsets: Value = outcomes.into_iter().map(offset).collect();
-            (200, json!({"key_schema_id": null, "value_schema_id": null, "offsets": offsets}))
+            match failure {
+                Some((code, message)) => (code, json!({"error_code": code, "message": message, "offsets": offsets})),
+                None => (200, json!({"key_schema_id": null, "value_schema_id": null, "offsets": offsets})),
+            }
         }
         Err((code, message)) => (code, json!({"error_code": code, "message": message})),
     };

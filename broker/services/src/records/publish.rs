@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use super::documents::{checked, list};
 use super::form::{self, Encoders};
 use super::topic::Topic;
-use super::writing::{Outcome, produce};
+use super::writing::{Outcome, produce, total_failure};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::questions::to_json;
@@ -49,7 +49,7 @@ pub struct Produced {
 }
 
 /// The outcome of one record.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum RecordResult {
     /// The record is committed.
@@ -68,7 +68,7 @@ pub(crate) enum RecordResult {
     },
 }
 
-/// Produces [`NewRecords`], and returns the JSON of [`Produced`].
+/// Produces [`NewRecords`], and returns the JSON of [`Produced`]. It is an error if no record is written.
 pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Bytes> {
     Box::pin(async move {
         let NewRecords { records, key_schema, value_schema } = crate::input::read(&body)?;
@@ -100,10 +100,15 @@ pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Byte
             Ok(record)
         };
         let outcomes = produce(&topic, records, is_slow, convert).await?;
+        let failure = total_failure(&outcomes);
         let result = |outcome: Outcome| match outcome {
             Ok((partition, offset)) => RecordResult::Written { partition, offset },
             Err((code, message)) => RecordResult::Failed { error: code.name(), message },
         };
-        Ok(to_json(&Produced { results: outcomes.into_iter().map(result).collect() }))
+        let results = outcomes.into_iter().map(result).collect();
+        match failure {
+            Some(error) => Err(error.with_results(results)),
+            None => Ok(to_json(&Produced { results })),
+        }
     })
 }

@@ -19,7 +19,7 @@ use super::conditional::{append, has_conditions, has_header};
 use super::topic::{NO_LEADER, REPLICA_WAIT, TIMEOUT, Topic};
 use crate::caller_client::CallerClient;
 use crate::capacity::Purpose;
-use crate::error::ServiceError;
+use crate::error::{ServiceError, StatusCode};
 
 /// Up to this many records are read on the calling thread, so that they do not wait for a worker behind searches.
 const MAX_INLINE_RECORDS: usize = 100;
@@ -55,6 +55,26 @@ pub(super) async fn produce<T: Send + 'static>(
     let records = if count <= MAX_INLINE_RECORDS && !is_slow { convert_all() } else { topic.work(convert_all).await? };
     let records = records.map_err(|(at, reason)| ServiceError::bad(&format!("records[{at}]: {reason}")))?;
     write(topic, records).await
+}
+
+/// Returns the error of a request of which every record has failed. Many senders look only at the status, so the
+/// highest one counts: it tells them to try again if that can help any record.
+pub(super) fn total_failure(outcomes: &[Outcome]) -> Option<ServiceError> {
+    let failures: Vec<_> = outcomes.iter().map(|outcome| outcome.as_ref().err()).collect::<Option<_>>()?;
+    let (code, message) = failures.into_iter().rev().max_by_key(|(code, _)| status_of_record(*code))?;
+    Some(ServiceError::new(status_of_record(*code), &code.name(), message.clone()))
+}
+
+fn status_of_record(code: ErrorCode) -> StatusCode {
+    match code {
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp | ErrorCode::CorruptMessage => StatusCode::BAD_REQUEST,
+        ErrorCode::NotEnoughReplicas | ErrorCode::BrokerNotAvailable | ErrorCode::KafkaStorageError => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        ErrorCode::NotEnoughReplicasAfterAppend => StatusCode::GATEWAY_TIMEOUT,
+        _ => crate::error::status(code),
+    }
 }
 
 async fn write(topic: &Topic, records: Vec<ProducerRecord>) -> Result<Vec<Outcome>, ServiceError> {

@@ -1,8 +1,12 @@
 //! What a broker stores, in a size that does not grow with its partitions.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use millrace_cluster::Directory;
+use millrace_metadata::Image;
+use millrace_metadata::moves::{Load, Space};
+use millrace_types::{BrokerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 /// The most logs that a broker names.
@@ -40,5 +44,40 @@ impl Holdings {
             largest: largest.to_vec(),
             usual: sum(others) / others.len().max(1) as u64,
         })
+    }
+}
+
+/// The inputs of a plan, as far as the holdings of the brokers tell them.
+pub(super) struct Estimates<'a> {
+    holdings: BTreeMap<BrokerId, &'a Holdings>,
+    sizes: BTreeMap<TopicPartition, u64>,
+}
+
+impl<'a> Estimates<'a> {
+    pub(super) fn new(holdings: BTreeMap<BrokerId, &'a Holdings>) -> Self {
+        let mut sizes = BTreeMap::new();
+        for (topic, number, bytes) in holdings.values().flat_map(|one| &one.largest) {
+            let size = sizes.entry(TopicPartition::new(TopicId(*topic), *number)).or_insert(0);
+            *size = (*size).max(*bytes);
+        }
+        Self { holdings, sizes }
+    }
+
+    /// A partition that no broker names has the usual size on the brokers of its replicas.
+    pub(super) fn load(&self, image: &Image, at: TopicPartition) -> Load {
+        let usual = || {
+            let replicas = &image.topic_by_id(at.topic)?.assignment(at.partition)?.replicas;
+            let sum: u64 = replicas.iter().filter_map(|id| self.holdings.get(id)).map(|one| one.usual).sum();
+            sum.checked_div(replicas.len() as u64)
+        };
+        Load { bytes: self.sizes.get(&at).copied().or_else(usual).unwrap_or(0), rate: 0 }
+    }
+
+    pub(super) fn space(&self) -> Space {
+        Space {
+            rooms: self.holdings.iter().map(|(id, one)| (*id, one.room)).collect(),
+            capacities: self.holdings.iter().map(|(id, one)| (*id, one.capacity.max(1))).collect(),
+            ..Space::default()
+        }
     }
 }

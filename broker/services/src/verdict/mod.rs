@@ -9,6 +9,7 @@ mod electing;
 mod holdings;
 mod lost;
 mod placement;
+mod preview;
 mod report;
 mod room;
 mod stopping;
@@ -17,6 +18,8 @@ mod survey;
 mod tests;
 
 pub use causes::{Cause, Status, Verdict, judge, status};
+pub(crate) use preview::preview_moves;
+pub use preview::preview_operation;
 pub(crate) use report::questions;
 pub use stopping::{StopVerdict, admit_drain, may_stop};
 pub(crate) use survey::survey;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use indicatif::DecimalBytes;
 use millrace_metadata::config::{AUTO_REBALANCE_ENABLE, LEADER_PREFERRED_RACKS};
-use millrace_metadata::moves::{Load, Planner, Shift, Space};
+use millrace_metadata::moves::{Planner, Shift};
 use millrace_metadata::{Image, LeaderRacks};
-use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
+use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 
-use super::holdings::Holdings;
+use super::holdings::{Estimates, Holdings};
 use super::report::Report;
 
 /// The part of its fair bytes by which a broker must change, in percent.
@@ -72,23 +72,9 @@ impl Placement {
 
 /// Names each empty broker, or else the one that is furthest from its fair bytes.
 fn uneven(image: &Arc<Image>, holdings: &BTreeMap<BrokerId, &Holdings>) -> Vec<Note> {
-    let mut sizes = BTreeMap::new();
-    for (topic, number, bytes) in holdings.values().flat_map(|one| &one.largest) {
-        let size = sizes.entry(TopicPartition::new(TopicId(*topic), *number)).or_insert(0);
-        *size = (*size).max(*bytes);
-    }
-    let usual = |at: TopicPartition| {
-        let replicas = &image.topic_by_id(at.topic)?.assignment(at.partition)?.replicas;
-        let sum: u64 = replicas.iter().filter_map(|id| holdings.get(id)).map(|one| one.usual).sum();
-        sum.checked_div(replicas.len() as u64)
-    };
-    let load = |at| Load { bytes: sizes.get(&at).copied().or_else(|| usual(at)).unwrap_or(0), rate: 0 };
-    let space = Space {
-        rooms: holdings.iter().map(|(id, one)| (*id, one.room)).collect(),
-        capacities: holdings.iter().map(|(id, one)| (*id, one.capacity.max(1))).collect(),
-        ..Space::default()
-    };
-    let plan = Planner::trial(Arc::clone(image), None).with_space(space).advance(usize::MAX, &load);
+    let estimates = Estimates::new(holdings.clone());
+    let mut planner = Planner::trial(Arc::clone(image), None).with_space(estimates.space());
+    let plan = planner.advance(usize::MAX, &|at| estimates.load(image, at));
     let mut shifts = plan.map(|plan| plan.shifts).unwrap_or_default();
     shifts.retain(|shift| shift.reaches(LEAST_SHIFT));
     if shifts.iter().any(|shift| shift.before == 0) {

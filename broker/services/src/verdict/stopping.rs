@@ -125,8 +125,7 @@ pub fn admit_drain(caller: &Caller, broker: BrokerId) -> Reply<'_, ()> {
             let Some(first) = obstacles.first() else { return Ok(()) };
             // A broker that is down does not return within seconds.
             if caller.host.instant() >= deadline || !survey.brokers.down.is_empty() {
-                let text =
-                    format!("{}. {} To drain it all the same, use force (--force).", first.summary, first.advice);
+                let text = format!("{}. {} To drain it all the same, add --force.", first.summary, first.advice);
                 return Err(ServiceError::new(StatusCode::CONFLICT, "BROKER_MAY_NOT_STOP", text));
             }
             caller.host.sleep(INTERVAL).await;

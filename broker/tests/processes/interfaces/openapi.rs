@@ -65,3 +65,27 @@ fn the_keys_of_every_map_are_strings() {
         assert!(schema.contains(r#""type":"string""#), "{schema}");
     }
 }
+
+#[test]
+fn every_request_with_json_has_an_example() {
+    let document = routes::document(apps::routes());
+    for (path, item) in members(&document["paths"]) {
+        for (method, operation) in members(item) {
+            assert!(
+                !operation["parameters"].is_object(),
+                "a patch names a parameter of {method} {path}, which has none"
+            );
+            for (_, media) in members(&operation["requestBody"]["content"]).filter(|(kind, _)| kind.ends_with("json")) {
+                let target =
+                    media["schema"]["$ref"].as_str().and_then(|it| document.pointer(it.trim_start_matches('#')));
+                let schema = target.expect("a named schema");
+                let is_declared =
+                    |example| members(example).all(|(field, _)| schema["properties"].get(field).is_some());
+                assert!(
+                    schema["examples"].as_array().is_some_and(|all| all.iter().all(is_declared)),
+                    "{method} {path}"
+                );
+            }
+        }
+    }
+}

@@ -4,9 +4,9 @@
 
 use serde_json::Value;
 
-/// The keywords that are checked, and from `default` on those that only annotate.
+/// The keywords that are checked, and from `default` on those that only annotate, or limit requests.
 const KEYWORDS: &str = "$ref additionalProperties allOf enum items minimum oneOf properties propertyNames required \
-    type default description format";
+    type default description format examples minLength pattern";
 
 /// Returns the mismatches of `value`, whose place is `at`. References point into `document`.
 pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &str) -> Vec<String> {

@@ -55,9 +55,8 @@ function schemaFields(topic, part, values) {
 
 /** Sends the bytes of a request with one record, and shows the new record. */
 export async function sendRecord(topic, body) {
-  const { results: [{ partition, offset, error, message }] } =
+  const { results: [{ partition, offset }] } =
     await ask(at`topics/${topic}/records`, { method: "POST", body, headers: { "content-type": "application/json" } });
-  if (error) throw new Error(message ?? error);
   go(linkTo("topics", topic, { partition, from: offset, to: offset + 1 }));
 }
 
