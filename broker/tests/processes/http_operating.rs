@@ -18,7 +18,7 @@ fn must(http: &Http, method: &str, path: &str, body: &Value, status: u16) -> Val
 fn three() -> (Joined, Http) {
     let joined = Joined::start(3, &[]);
     Shell(joined.bootstrap()).run("cluster wait", 0);
-    let http = Http::to(joined.broker(0));
+    let http = Http::to(joined.broker(1));
     (joined, http)
 }
 
@@ -74,9 +74,9 @@ fn a_move_to_a_dead_broker_is_listed_and_advice_names_the_field() {
     }
     assert!(Shell(joined.bootstrap()).run("cluster decommission 3", 5).contains("--reduce-replicas"));
 
-    let dead = joined.id(2);
-    must(&http, "POST", "topics", &json!({"name": "t", "replicas": [[joined.id(0)]]}), 201);
-    drop(joined.take(2));
+    let dead = joined.id(3);
+    must(&http, "POST", "topics", &json!({"name": "t", "replicas": [[joined.id(1)]]}), 201);
+    drop(joined.take(3));
     until("the move", || {
         (http.send("PATCH", "topics/t/partitions/0", &json!({"replicas": [dead]})).status == 204).then_some(())
     });
