@@ -20,6 +20,8 @@ use crate::platform::{self, CopyOnWrite, missing_durability, mount_instance};
 use crate::wal::{NewStart, Wal, WalError};
 
 const LOCK: &str = "LOCK";
+/// The largest unrelated file that a new data directory may hold.
+const NOTE_MAX: u64 = 4 << 10;
 /// The largest reserve on a filesystem in memory.
 const RESERVE_IN_MEMORY: u64 = 8 << 20;
 
@@ -45,7 +47,11 @@ pub enum DataDirError {
         file: &'static str,
     },
     /// The directory holds unrelated files and is not a Millrace data directory.
-    #[error("{}: holds {found} and is no data directory: name an empty directory, or one that does not exist", root.display())]
+    #[error(
+        "{}: holds {found} and is no data directory: name an empty directory, or one that does not exist, such as a \
+         new folder inside it",
+        root.display()
+    )]
     Foreign {
         /// The directory.
         root: PathBuf,
@@ -351,17 +357,23 @@ impl DataDir {
 
 /// Returns the name of an unrelated file in `root`, if `root` is not a data directory yet. Files left by an interrupted
 /// startup, by a new filesystem, for Git or by the Finder do not count.
+///
+/// Nor does a small plain file: start scripts keep notes such as a cluster id there, which Kafka ignores too. A home
+/// directory still shows by its folders and hidden files, and Kafka's data by `meta.properties`.
 fn foreign(root: &Path) -> io::Result<Option<String>> {
     let own = [identity::IDENTITY, JOINING, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR];
     if !root.exists() || own.iter().any(|name| root.join(name).exists()) {
         return Ok(None);
     }
     for entry in fs::read_dir(root)? {
-        let name = entry?.file_name().to_string_lossy().into_owned();
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_small = entry.metadata().is_ok_and(|file| file.is_file() && file.len() <= NOTE_MAX);
+        let is_note = is_small && !name.starts_with('.') && name != "meta.properties";
         let is_temporary =
             [identity::IDENTITY, JOINING, restored::ORIGIN, SET_ASIDE_DIR].iter().any(|file| name.starts_with(file));
         let harmless = [LOCK, RESERVE_DIR, "lost+found", ".gitkeep", ".keep", ".gitignore", ".DS_Store"];
-        if !harmless.contains(&name.as_str()) && !is_temporary {
+        if !harmless.contains(&name.as_str()) && !is_temporary && !is_note {
             return Ok(Some(name));
         }
     }

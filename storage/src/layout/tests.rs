@@ -153,12 +153,20 @@ fn a_real_directory_is_created_locked_and_identified() {
 fn a_directory_with_foreign_files_is_refused() {
     let root = tempfile::tempdir().unwrap();
     std::fs::create_dir(root.path().join("lost+found")).unwrap();
-    std::fs::write(root.path().join("thesis.txt"), "text").unwrap();
-    let refused = DataDir::open(root.path(), new(1)).expect_err("it is no data directory");
-    assert!(refused.to_string().contains("thesis.txt"), "{refused}");
-    assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 2, "nothing was created there");
-    std::fs::remove_file(root.path().join("thesis.txt")).unwrap();
-    for name in [".gitkeep", ".keep", ".gitignore", ".DS_Store"] {
+    let is_refused = |name: &str| {
+        let refused = DataDir::open(root.path(), new(1)).expect_err("it is no data directory");
+        assert!(refused.to_string().contains(&format!("holds {name} ")), "{refused}");
+        assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 2, "nothing was created there");
+    };
+    for (name, bytes) in [("thesis.txt", 5_000), (".profile", 9), ("meta.properties", 9)] {
+        std::fs::write(root.path().join(name), "x".repeat(bytes)).unwrap();
+        is_refused(name);
+        std::fs::remove_file(root.path().join(name)).unwrap();
+    }
+    std::fs::create_dir(root.path().join("orders-0")).unwrap();
+    is_refused("orders-0");
+    std::fs::remove_dir(root.path().join("orders-0")).unwrap();
+    for name in [".gitkeep", ".keep", ".gitignore", ".DS_Store", "clusterID"] {
         std::fs::write(root.path().join(name), "").unwrap();
     }
     DataDir::open(root.path(), new(1)).expect("a new filesystem");
