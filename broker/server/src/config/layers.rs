@@ -105,6 +105,8 @@ impl Values {
                 let is_of_file = matches!(origin, Origin::Toml | Origin::Properties);
                 if let Some(before) = self.known.get(&key).filter(|before| before.is_of_file && !is_of_file)
                     && (location.starts_with("flag ") || location.starts_with("environment "))
+                    // A value that is derived from a variable, such as a completed address, keeps its location.
+                    && before.location != location
                     && BrokerConfig::check_value(known.name, &before.value).ok()
                         != BrokerConfig::check_value(known.name, &value).ok()
                 {

@@ -114,6 +114,12 @@ fn the_habits_of_the_confluent_and_bitnami_images_work() {
 }
 
 #[test]
+fn a_variable_whose_address_is_completed_does_not_override_itself() {
+    let warnings = sets("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://:9092", "");
+    assert!(!warnings.contains("overrides it"), "{warnings}");
+}
+
+#[test]
 fn own_variables_override_those_of_kafka_under_any_name() {
     let warnings = sets(
         "KAFKA_NODE_ID=1 MILLRACE_BROKER_ID=2 KAFKA_LOG_RETENTION_MS=1 MILLRACE_LOG_RETENTION_HOURS=5 \
