@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use crate::broker_details::{Stats, stats_within};
 use crate::caller::Caller;
 use crate::degraded;
+use crate::history;
 use crate::operation::Operation;
 
 /// How long a stalled broker can delay the status.
@@ -83,7 +84,8 @@ pub struct BrokerStatus {
     /// The broker's liveness according to gossip, which also probes it through other brokers: `alive`, `suspect` or
     /// `down`. `null` if gossip does not know the broker.
     pub gossip: Option<String>,
-    /// The load that the broker last reported through gossip. It is out of date unless `gossip` is `alive`.
+    /// The load that the broker last reported through gossip. It is out of date if `gossip` is `suspect` or `down`. A
+    /// broker without gossip reports only its own.
     pub load: Option<BrokerLoad>,
     /// The bytes of the records in its logs; `null` if it does not answer. Unlike `load`, this needs no gossip.
     #[serde(default)]
@@ -207,6 +209,13 @@ fn counts(image: &Image, directory: &Directory) -> BTreeMap<BrokerId, Counts> {
     counts
 }
 
+/// The load of the broker `id`, if it is this one. A single broker has no peer port, and so no gossip.
+fn own_load(caller: &Caller, image: &Image, id: BrokerId) -> Option<BrokerLoad> {
+    let rate = history::own_write_rate(caller).filter(|_| id == caller.me())?;
+    let (stored_bytes, _) = caller.node.directory.stored_bytes();
+    Some(BrokerLoad { metadata_epoch: image.epoch(), stored_bytes, bytes_per_second: rate as u64 })
+}
+
 fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> BrokerStatus {
     let directory = &caller.node.directory;
     let membership = image.membership();
@@ -252,7 +261,7 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
         drain_seconds_left: verdict.filter(|one| one.is_drained).and_then(|one| one.quiet_seconds),
         reachable: directory.is_reachable(id),
         gossip: liveness.map(str::to_owned),
-        load: gossip.and_then(|gossip| gossip.load).map(load),
+        load: gossip.map_or_else(|| own_load(caller, image, id), |gossip| gossip.load.map(load)),
         disk_record_bytes: None,
         disk_used_bytes: None,
         acceptor: image.acceptors().iter().any(|acceptor| acceptor.broker == id),

@@ -1,7 +1,7 @@
 //! The list of topics, with the figures by which an operator sorts it.
 
 use futures_util::future::join;
-use millrace_metadata::Topic;
+use millrace_metadata::{SCHEMAS, Topic};
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -52,6 +52,8 @@ pub struct TopicRow {
     health: Health,
     /// The bytes of one copy of its records on the disks.
     bytes: Option<u64>,
+    /// The number of offsets that can be read. Compaction and transactions leave offsets without a record.
+    records: Option<u64>,
     /// Whether it has `remote.storage.enable`.
     tiered: bool,
     /// Whether it is a read-only mirror of another cluster's topic.
@@ -74,6 +76,9 @@ pub struct ListOptions {
     /// Include topics with the cluster's own state.
     #[serde(default)]
     internal: bool,
+    /// Leave out `_schemas`, the topic of a schema registry, which Kafka does not count as internal.
+    #[serde(default)]
+    hide_schemas: bool,
 }
 
 /// Returns the number of topics that the user may describe, and one page of them.
@@ -86,6 +91,7 @@ pub fn list_topics(caller: Caller, options: ListOptions, paging: Paging) -> Repl
         let image = caller.node.directory.image();
         let wanted =
             image.topics().filter(|topic| (options.internal || !topic.internal) && paging.matches(&topic.name));
+        let wanted = wanted.filter(|topic| !options.hide_schemas || &*topic.name != SCHEMAS);
         let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
         let rows = visible.map(|topic| {
             let stats = stats.get(&topic.name).copied().unwrap_or_default();
@@ -94,6 +100,7 @@ pub fn list_topics(caller: Caller, options: ListOptions, paging: Paging) -> Repl
                 summary: TopicSummary::of(topic),
                 health: survey.health(&topic.name),
                 bytes: stats.bytes,
+                records: stats.records,
                 tiered: topic.is_tiered(),
                 mirror: topic.is_mirror(),
                 remote_bytes: stats.remote_bytes.filter(|_| topic.is_tiered()),

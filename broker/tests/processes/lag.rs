@@ -15,7 +15,7 @@ use millrace_protocol::{BatchBuilder, Codec};
 use serde_json::{Value, json};
 
 use crate::common::cluster::{Cluster, SharedTopic};
-use crate::common::{Client, commit, produce_request, program, text, until};
+use crate::common::{Broker, Client, commit, produce_request, program, text, until};
 
 /// The ages of the records in each partition of `t`, in seconds.
 const AGES: [i64; 4] = [4_000, 3_000, 2_000, 1_000];
@@ -362,4 +362,16 @@ fn check_samples(cluster: &Cluster) {
     assert_eq!(cluster.broker(1).connect().produce("t", 9, &["x"]), Err(3));
     let errors = r#"millrace_request_errors_total{api="Produce",error="UNKNOWN_TOPIC_OR_PARTITION"}"#;
     assert!(cluster.metric(1, errors) >= 1.0);
+}
+
+#[test]
+fn a_broker_without_gossip_has_its_load_and_the_records_of_its_topics() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let broker = Broker::start(folder.path(), &[]);
+    assert_eq!(broker.json("POST", "/api/v1/topics", r#"{"name": "t", "partitions": 1}"#).0, 201);
+    until("the records", || broker.connect().produce("t", 0, &["a", "b", "c"]).ok());
+    until("a sample", || (broker.json("GET", "/api/v1/topics", "").1[0]["records"] == 3).then_some(()));
+    let status = broker.json("GET", "/api/v1/cluster/status", "").1;
+    let own = &status["brokers"][0];
+    assert!(own["gossip"].is_null() && own["load"]["stored_bytes"].as_u64() > Some(0), "{own}");
 }

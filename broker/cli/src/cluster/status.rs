@@ -102,7 +102,7 @@ fn row(broker: &BrokerStatus) -> Vec<String> {
     let witnesses = if broker.witnesses > 0 { format!(" + {} as witness", broker.witnesses) } else { String::new() };
     let degraded = if broker.degraded.is_some() { ",degraded" } else { "" };
     let drained = if broker.drained { ",drained" } else { "" };
-    let old = if broker.gossip.as_deref() == Some("alive") { "" } else { " (old)" };
+    let old = if broker.gossip.as_deref().is_none_or(|gossip| gossip == "alive") { "" } else { " (old)" };
     let gossiped = || broker.load.as_ref().map(|load| format!("{}{old}", DecimalBytes(load.stored_bytes)));
     vec![
         broker.id.to_string(),

@@ -50,6 +50,8 @@ pub struct GroupDescription {
     lag_seconds_at_least: bool,
     /// The time until the lag is 0, at the speed of the last minute; `null` unless the lag has fallen.
     catch_up_seconds: Option<f64>,
+    /// Whether the lag in records has grown in the last minute.
+    lag_grows: bool,
 }
 
 /// A member of a group.
@@ -122,6 +124,8 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             _ => (consumer_state(&group.group_state).to_owned(), None),
         };
         let now = caller.host.now().wall;
+        // The workers of the HTTP interface are no members of their queue's group.
+        let workers = queue.as_ref().and_then(|queue| queue.workers(&caller.node.directory.image())).unwrap_or(0);
         if let Some(queue) = queue {
             queue.correct(&mut positions, now);
         }
@@ -134,7 +138,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             client_host: member.client_host.to_string(),
         };
         // Without members, only a reset or retention lowers the lag.
-        let has_members = !group.members.is_empty();
+        let has_members = !group.members.is_empty() || workers > 0;
         Ok(GroupDescription {
             summary: GroupSummary {
                 id: group.group_id.to_string(),
@@ -153,6 +157,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             lag_at_most: lag.at_most,
             lag_seconds: lag.seconds,
             catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend, has_members)),
+            lag_grows: recent_fall(trend).is_some_and(|(records, _)| records < 0.0),
         })
     })
 }
@@ -199,12 +204,17 @@ fn catch_up_seconds(lag: i64, trend: &[Option<f64>], has_members: bool) -> Optio
     if lag == 0 {
         return Some(0.0);
     }
+    let (records, seconds) = recent_fall(trend)?;
+    (records > 0.0 && has_members).then(|| (lag as f64 * seconds / records).ceil())
+}
+
+/// Returns the records by which the lag has fallen in the last samples of `trend`, and the seconds that this took.
+fn recent_fall(trend: &[Option<f64>]) -> Option<(f64, f64)> {
     let recent = trend.iter().rev().take(CATCH_UP_STEPS + 1).zip(0..);
     let mut known = recent.filter_map(|(lag, steps_ago)| Some(((*lag)?, f64::from(steps_ago))));
     let (newest, end) = known.next()?;
     let (oldest, start) = known.last()?;
-    let seconds = (start - end) * SLOT_MS as f64 / 1_000.0;
-    (oldest > newest && has_members).then(|| (lag as f64 * seconds / (oldest - newest)).ceil())
+    Some((oldest - newest, (start - end) * SLOT_MS as f64 / 1_000.0))
 }
 
 /// Whether a group uses the classic protocol. `ask` sends `DescribeGroups` in the given version to its coordinator.
@@ -258,6 +268,7 @@ mod tests {
             "500 records in 50 s, and the first point is too old"
         );
         assert_eq!(catch_up_seconds(1_000, &falling, false), None);
+        assert_eq!(recent_fall(&[Some(1.0), Some(9.0)]), Some((-8.0, 10.0)));
         for trend in [&[][..], &[Some(9.0)], &[Some(9.0), Some(9.0)], &[Some(1.0), Some(9.0)]] {
             assert_eq!(
                 (catch_up_seconds(9, trend, true), catch_up_seconds(0, trend, false)),

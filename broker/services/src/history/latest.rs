@@ -34,6 +34,7 @@ const GATHERED_VALIDITY: Duration = Duration::from_secs(2);
 pub(crate) struct TopicStats {
     /// The size of the leaders' logs; `None` unless the samples have every partition.
     pub(crate) bytes: Option<u64>,
+    pub(crate) records: Option<u64>,
     pub(crate) remote_bytes: Option<u64>,
     pub(crate) bytes_in_per_second: Option<f64>,
     /// The number of groups that read the topic.
@@ -67,6 +68,8 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicStats> {
         if topic.led > 0 {
             let sum = if *led == 0 { Some(0) } else { stats.remote_bytes };
             stats.remote_bytes = sum.and_then(|sum| sum.checked_add(topic.remote_bytes?));
+            let sum = if *led == 0 { Some(0) } else { stats.records };
+            stats.records = sum.and_then(|sum| sum.checked_add(topic.records?));
         }
         *led += topic.led;
         *stats.bytes.get_or_insert(0) += topic.bytes;
@@ -88,7 +91,7 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicStats> {
         let stats = if is_complete {
             stats
         } else {
-            TopicStats { bytes: None, remote_bytes: None, bytes_in_per_second: None, ..stats }
+            TopicStats { bytes: None, records: None, remote_bytes: None, bytes_in_per_second: None, ..stats }
         };
         Some((visible(caller, &image, id)?, stats))
     };
@@ -116,6 +119,11 @@ pub(crate) async fn groups(
         by_id.insert(group.id.clone(), GroupStats { members: group.members, topics, lag, is_whole, trend });
     }
     (by_id, samples.missing.clone())
+}
+
+/// Returns the bytes per second that clients have written to this broker in its last sample.
+pub(crate) fn own_write_rate(caller: &Caller) -> Option<f64> {
+    Some(own(caller).ok()?.topics.iter().map(|topic| topic.bytes_in_per_second).sum())
 }
 
 /// Returns the name of a topic that exists and that the caller may describe.

@@ -26,7 +26,7 @@ mod table;
 mod tables;
 mod traffic;
 
-pub(crate) use latest::{GroupStats, groups, topics};
+pub(crate) use latest::{GroupStats, groups, own_write_rate, topics};
 pub use query::{HistoryOptions, HistoryPoints, series};
 pub(crate) use sampler::run;
 pub use scrape::{Scrape, write_series};

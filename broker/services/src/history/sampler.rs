@@ -117,25 +117,28 @@ impl Sampler {
         let rates = |now: &Counts, before: &Counts| -> [f64; 4] {
             std::array::from_fn(|at| now[at].saturating_sub(before[at]) as f64 / seconds)
         };
-        let mut led = BTreeMap::<TopicId, (usize, u64, Option<u64>)>::new();
+        let mut led = BTreeMap::<TopicId, (usize, u64, u64, Option<u64>)>::new();
         let mut stored = 0;
         for view in broker.node.directory.partitions_where(|_| true) {
             stored += view.log.size_bytes();
             if view.leader_epoch().is_some() {
-                let (partitions, bytes, remote) = led.entry(view.partition.topic).or_insert((0, 0, Some(0)));
+                let (partitions, bytes, records, remote) =
+                    led.entry(view.partition.topic).or_insert((0, 0, 0, Some(0)));
                 *remote = remote.and_then(|sum| sum.checked_add(view.tier_status()?.remote_bytes?));
                 *partitions += 1;
                 *bytes += view.log.size_bytes();
+                *records += u64::try_from(view.log.high_watermark() - view.log.log_start()).unwrap_or(0);
             }
         }
         let mut rows = Vec::new();
         let mut topics = Vec::new();
         for (id, counts) in &traffic.topics {
             let rates @ [bytes_in, _, bytes_out, _] = rates(counts, before.topics.get(id).unwrap_or(&[0; 4]));
-            let (led, bytes, remote_bytes) = led.get(id).copied().unwrap_or_default();
+            let (led, bytes, records, remote_bytes) = led.get(id).copied().unwrap_or_default();
             let values = rates.into_iter().chain([bytes as f64]).map(Some).collect();
             rows.push(Row { key: id.to_string(), weight: (bytes_in + bytes_out) as f32, values });
-            topics.push(TopicSample { id: *id, led, bytes, remote_bytes, bytes_in_per_second: bytes_in });
+            let records = Some(records);
+            topics.push(TopicSample { id: *id, led, bytes, records, remote_bytes, bytes_in_per_second: bytes_in });
         }
         let p99 = broker.host.take_produce_p99().map(|time| time.as_secs_f64() * 1_000.0);
         let values = rates(&traffic.total, &before.total).into_iter().map(Some).chain([Some(stored as f64), p99]);

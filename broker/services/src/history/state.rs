@@ -36,6 +36,9 @@ pub(super) struct TopicSample {
     /// The number of partitions that the broker leads, and their size.
     pub(super) led: usize,
     pub(super) bytes: u64,
+    /// The offsets between their log starts and high watermarks. Brokers of earlier releases do not count them.
+    #[serde(default)]
+    pub(super) records: Option<u64>,
     /// Their size in the remote store, if it is known for all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) remote_bytes: Option<u64>,
