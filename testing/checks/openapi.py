@@ -177,6 +177,7 @@ def registry(api: Api) -> None:
     assert api("post_registry_subjects_subject", subject, body=schema)["id"] == new["id"]
     assert api("get_registry_subjects") == [subject]
     api.each("get_registry get_registry_contexts get_registry_schemas get_registry_schemas_types")
+    api.each("get_registry_v1_metadata_id get_registry_v1_metadata_version")
     api.each("get_registry_schemas_guids_guid get_registry_schemas_guids_guid_ids", new["guid"])
     for part in ("", "_schema", "_subjects", "_versions"):
         api(f"get_registry_schemas_ids_id{part}", str(new["id"]))

@@ -268,6 +268,16 @@ def check_header(cluster: Cluster, registry: SchemaRegistryClient) -> None:
     expect(producer.flush(60), 0)
     expect(json.loads(cluster.run("consume", "guids", "-b", "-e", "--decode")), {"n": 7})
     expect(cluster.http("GET", "/api/v1/topics/guids/records")[1]["records"][0]["value_decoded"]["json"], '{"n":7}')
+    # A new client has no GUID in its cache, and takes it from the latest version.
+    latest = {"auto.register.schemas": False, "use.latest.version": True}
+    serializer = AvroSerializer(
+        SchemaRegistryClient({"url": f"{cluster.brokers[0].url}/registry"}),
+        record("G", n="int"),
+        conf=latest | {"schema.id.serializer": header_schema_id_serializer},
+    )
+    again: list[Any] = []
+    serializer({"n": 8}, SerializationContext("guids", MessageField.VALUE, again))
+    expect(again, headers)
 
 
 def validated(binary: str) -> None:
@@ -399,7 +409,7 @@ def race(binary: str) -> None:
         for (subject, schema_id, text), broker in zip(answers, itertools.cycle(cluster.brokers), strict=False):
             if subject.startswith("kept"):
                 found = cluster.http("GET", f"/registry/subjects/{subject}/versions/latest", broker=broker)[1]
-                expect(found, {"subject": subject, "version": 1, "id": schema_id, "schema": text})
+                expect(found, {"subject": subject, "version": 1, "id": schema_id, "schema": text, "guid": found["guid"]})
         print(f"  {len(answers)} registrations, {len(named)} ids, {KILLS} kills")
 
 

@@ -141,9 +141,11 @@ impl RegistryRequest {
     pub(super) fn options(&self) -> ResponseOptions {
         let spellings = [("serialized", TextFormat::Descriptor), ("resolved", TextFormat::Resolved)];
         let spelling = spellings.into_iter().find(|(name, _)| self.is("format", name)).map(|(_, spelling)| spelling);
+        // Python's serializer needs the GUID of a version, but says that it takes any field only along with a body.
+        let reads_version = self.path.subject.is_some() && self.body.is_empty();
         ResponseOptions {
             spelling: spelling.unwrap_or_default(),
-            with_guid: self.takes_any_field || self.path.guid.is_some(),
+            with_guid: self.takes_any_field || self.path.guid.is_some() || reads_version,
             is_qualified: self.is("referenceFormat", "qualified"),
         }
     }

@@ -20,6 +20,8 @@ use crate::service::{self, Refusal, ResponseFormat};
 
 enum RequiredAccess {
     Constant(Value),
+    /// The ids of the cluster and of its registry.
+    Ids,
     Query(Query),
     /// Only the text of the schema that the query finds.
     Text(Query),
@@ -82,6 +84,10 @@ const TABLE: &[(&str, &str, &str, Read)] = &[
     ("PUT", "/mode/{subject}", "Sets the mode of a subject", set_mode),
     ("DELETE", "/mode/{subject}", "Resets the mode of a subject", |a| {
         Ok(RequiredAccess::Change(Change::Mode(a.scope()?, None, false)))
+    }),
+    ("GET", "/v1/metadata/id", "The id of the cluster", |_| Ok(RequiredAccess::Ids)),
+    ("GET", "/v1/metadata/version", "The version of Millrace", |_| {
+        Ok(RequiredAccess::Constant(json!({"version": env!("CARGO_PKG_VERSION")})))
     }),
 ];
 
@@ -167,6 +173,12 @@ async fn respond(read: Read, caller: Caller, request: HttpRequest, payload: Payl
     let json = ResponseFormat::Json { window, is_verbose: asked.flag("verbose") };
     let body = match wanted {
         RequiredAccess::Constant(answer) => json.render(answer),
+        RequiredAccess::Ids => {
+            let image = caller.node.directory.image();
+            // The second id is the default of Confluent's registry.
+            let clusters = json!({"kafka-cluster": image.cluster_id(), "schema-registry-cluster": "schema-registry"});
+            json.render(json!({"id": "", "scope": {"path": [], "clusters": clusters}}))
+        }
         RequiredAccess::Query(wanted) => service::answer(&caller, wanted, options, json).await?,
         RequiredAccess::Text(wanted) => service::answer(&caller, wanted, options, ResponseFormat::Text).await?,
         RequiredAccess::Change(change) => to_json(&service::change(&caller, &change).await?),

@@ -25,6 +25,27 @@ pub(crate) fn run(cluster: &Cluster, line: &str, input: &str) -> (i32, String) {
 }
 
 #[test]
+fn the_registry_has_the_guids_the_metadata_and_the_texts_that_clients_of_confluent_expect() {
+    let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
+    let cluster = Cluster::start(1, &[topic], &["schema.registry.enable=true"]);
+    assert_eq!(register(&cluster, 1, "t-value", "\"int\"").0, 200);
+    let get = |path: &str| cluster.broker(1).json("GET", path, "").1;
+    let latest = get("/registry/subjects/t-value/versions/latest");
+    let guid = latest["guid"].as_str().expect("a GUID");
+    assert_eq!(get(&format!("/registry/schemas/guids/{guid}"))["schema"], "\"int\"");
+    let refusal = get("/registry/subjects/t-value/versions/a").to_string();
+    assert!(refusal.contains("The specified version 'a' is not a valid version id"), "{refusal}");
+
+    let status = get("/api/v1/cluster/status");
+    let id = status["cluster_id"].as_str().expect("an id");
+    assert_eq!(get("/registry/v1/metadata/id")["scope"]["clusters"]["kafka-cluster"], id);
+    assert_eq!(get("/registry/v1/metadata/version")["version"], env!("CARGO_PKG_VERSION"));
+
+    let is_listed = |query: &str| get(&format!("/api/v1/topics{query}")).to_string().contains("_schemas");
+    assert!(is_listed("") && !is_listed("?hide_schemas=true"));
+}
+
+#[test]
 fn any_broker_registers_and_decodes_also_after_the_leader_has_died() {
     let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
     let mut cluster = Cluster::start(3, &[topic], &["schema.registry.enable=true"]);

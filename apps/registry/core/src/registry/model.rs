@@ -202,7 +202,11 @@ impl Selector {
             Ok(number @ 1..) => Ok(Self::Number(number)),
             Ok(-1) => Ok(Self::Latest),
             _ if text.eq_ignore_ascii_case("latest") => Ok(Self::Latest),
-            _ => Code::InvalidVersion.refuse(format!("'{text:.40}' is no version: use a positive number or 'latest'.")),
+            // Clients match the text of Confluent's registry.
+            _ => Code::InvalidVersion.refuse(format!(
+                "The specified version '{text:.40}' is not a valid version id. Allowed values are between [1, 2^31-1] \
+                 and the string \"latest\""
+            )),
         }
     }
 }
