@@ -1,10 +1,11 @@
 //! A broker inside another program, such as a test.
 
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use actix_rt::System;
+use millrace_http::Services;
 use millrace_metadata::config::{ADMIN_LISTENER, Application, LISTENERS, LOG_DIR, PEER_LISTENER};
 use millrace_node::fault::Faults;
 use millrace_server::config::{Config, Flags};
@@ -12,7 +13,7 @@ use millrace_server::error::StartError;
 use millrace_server::metrics::Recorder;
 use millrace_server::state::ServerState;
 use tempfile::TempDir;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 
 use crate::apps;
 use crate::ports::{ANY_PORT, ReservedPorts};
@@ -45,13 +46,22 @@ pub struct Broker {
 
 struct Running {
     /// Dropping the sender stops the broker, whose thread then ends.
-    stop: oneshot::Sender<()>,
+    orders: mpsc::Sender<Order>,
+    /// Dropping the sender ends a pause.
+    pause: Option<SyncSender<()>>,
     thread: JoinHandle<()>,
     state: Arc<ServerState>,
+    services: Services,
+}
+
+enum Order {
+    Kill,
+    /// The broker drops the sender when it stands still, and goes on when the other end of the receiver is dropped.
+    Pause(SyncSender<()>, Receiver<()>),
 }
 
 /// The result of a start.
-type Report = Result<(Addresses, Arc<ServerState>), StartError>;
+type Report = Result<(Addresses, Arc<ServerState>, Services), StartError>;
 
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -97,7 +107,8 @@ impl Broker {
             let binds = key == LISTENERS.name || (key.ends_with(".listener") && !key.contains("advertised"));
             values.push(("--set", key.to_owned(), if binds { reserved.fill(&value)? } else { value }));
         }
-        let config = Config::load(&Flags { config: None, values }, std::iter::empty())?;
+        let mut config = Config::load(&Flags { config: None, values }, std::iter::empty())?;
+        config.default_hosts.extend(FREE_PORTS.into_iter().filter(|key| !is_set(key)));
         let addresses = Addresses::default();
         Ok(Self {
             config,
@@ -112,10 +123,35 @@ impl Broker {
 
     /// Stops the broker cleanly, if it runs. It keeps its data, its faults and its ports on 127.0.0.1.
     pub fn stop(&mut self) {
-        let Some(Running { stop, thread, state }) = self.running.take() else { return };
-        drop((state, stop));
+        let Some(Running { orders, pause, thread, state, services }) = self.running.take() else { return };
+        drop((state, services, orders, pause));
         if thread.join().is_err() {
             tracing::error!("the broker's thread has panicked");
+        }
+    }
+
+    /// Ends the broker as SIGKILL would: without a handover, and without responses to its pending requests.
+    pub fn kill(&mut self) {
+        if let Some(running) = &self.running {
+            let _has_ended = running.orders.try_send(Order::Kill);
+        }
+        self.stop();
+    }
+
+    /// Lets the broker stand still as SIGSTOP would: its connections stay open, and get no response.
+    pub fn pause(&mut self) {
+        let Some(running) = self.running.as_mut().filter(|running| running.pause.is_none()) else { return };
+        let (pause, resumed) = sync_channel(0);
+        let (stands, standing) = sync_channel(0);
+        running.pause = Some(pause);
+        drop(running.orders.try_send(Order::Pause(stands, resumed)));
+        let _stands_still = standing.recv();
+    }
+
+    /// Ends a [pause](Self::pause).
+    pub fn resume(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.pause = None;
         }
     }
 
@@ -132,15 +168,15 @@ impl Broker {
         let missing = self.missing.clone();
         let recorder = Recorder::new()?;
         let (report, started) = sync_channel(1);
-        let (stop, stopped) = oneshot::channel();
+        let (orders, ordered) = mpsc::channel(1);
         let run = move || {
-            recorder.around(|| System::new().block_on(serve(config, faults, &missing, &recorder, report, stopped)))
+            recorder.around(|| System::new().block_on(serve(config, faults, &missing, &recorder, report, ordered)))
         };
         let thread = std::thread::Builder::new().name("broker".to_owned()).spawn(run).map_err(StartError::Thread)?;
         let ended = |_| StartError::Thread(std::io::Error::other("the broker's thread has panicked"));
-        let (addresses, state) = started.recv().map_err(ended)??;
+        let (addresses, state, services) = started.recv().map_err(ended)??;
         self.addresses = addresses;
-        self.running = Some(Running { stop, thread, state });
+        self.running = Some(Running { orders, pause: None, thread, state, services });
         Ok(())
     }
 
@@ -152,6 +188,10 @@ impl Broker {
 
     pub(crate) fn state(&self) -> Option<Arc<ServerState>> {
         self.running.as_ref().map(|running| Arc::clone(&running.state))
+    }
+
+    pub(crate) fn services(&self) -> Option<Services> {
+        self.running.as_ref().map(|running| running.services.clone())
     }
 
     /// Returns `host:port` of the first listener for Kafka clients.
@@ -185,23 +225,34 @@ impl Drop for Broker {
     }
 }
 
-/// Starts the broker and reports the result. Serves until `stopped` ends, or the cluster expels the broker.
+/// Starts the broker and reports the result. Serves until `orders` end, or the cluster expels the broker.
 async fn serve(
     config: Config,
     faults: Faults,
     missing: &[Application],
     recorder: &Recorder,
     report: SyncSender<Report>,
-    stopped: oneshot::Receiver<()>,
+    mut orders: mpsc::Receiver<Order>,
 ) {
-    let Started { running, http, addresses, .. } = match start(config, recorder, None, Some(faults), missing).await {
-        Ok(started) => started,
-        Err(error) => return drop(report.send(Err(error))),
-    };
-    drop(report.send(Ok((addresses, Arc::clone(&running.shared)))));
-    tokio::select! {
-        _ = stopped => {}
-        () = running.shared.life.until_expelled() => {}
+    let Started { running, http, services, addresses, .. } =
+        match start(config, recorder, None, Some(faults), missing).await {
+            Ok(started) => started,
+            Err(error) => return drop(report.send(Err(error))),
+        };
+    drop(report.send(Ok((addresses, Arc::clone(&running.shared), services))));
+    loop {
+        let order = tokio::select! {
+            order = orders.recv() => order,
+            () = running.shared.life.until_expelled() => None,
+        };
+        match order {
+            Some(Order::Kill) => return running.kill(http.stop()).await,
+            Some(Order::Pause(stands, resumed)) => running.paused(&http.runtimes(), || {
+                drop(stands);
+                let _has_ended = resumed.recv();
+            }),
+            None => break,
+        }
     }
     if let Err(error) = running.set_removal_reason() {
         tracing::error!(%error, "cannot note the expulsion in the data directory");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_http::{Ports, Servers, waiting};
+use millrace_http::{Ports, Servers, Services, waiting};
 use millrace_metadata::application::Missing;
 use millrace_metadata::config::Application;
 use millrace_node::fault::Faults;
@@ -20,6 +20,8 @@ use crate::apps;
 pub(crate) struct Started {
     pub(crate) running: RunningBroker,
     pub(crate) http: Servers,
+    /// The broker as a caller of its services.
+    pub(crate) services: Services,
     /// The broker's addresses, and commands to try.
     pub(crate) banner: String,
     pub(crate) addresses: Addresses,
@@ -55,7 +57,8 @@ pub(crate) async fn start(
     if let Some(faults) = faults {
         opened.running.shared.node.faults.get_or_init(|| faults);
     }
-    let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle(), apps::routes())?;
+    let (http, services) =
+        millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle(), apps::routes())?;
     let url = |wanted: &str| urls.iter().find(|(name, _)| *name == wanted).map(|(_, url)| (*url).to_owned());
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),
@@ -72,7 +75,7 @@ pub(crate) async fn start(
     if !missing.is_empty() {
         actix_rt::spawn(report_later_uses(&running.shared, missing.to_vec()));
     }
-    Ok(Started { running, http, banner, addresses })
+    Ok(Started { running, http, services, banner, addresses })
 }
 
 /// A broker of another build can begin to use an application. This one then goes on, since its stop would cost replicas.

@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use millrace_storage::platform;
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getpgrp, getpid, kill_process, wait};
 
 /// The time since the machine's start, in steps of 10 ms. Unlike the monotonic clock, it includes suspensions. Other
 /// systems have only the wall clock for that.
@@ -23,12 +23,16 @@ pub fn uptime() -> io::Result<Duration> {
 
 /// Whether the keys of a terminal, such as Ctrl-C, signal the group of this process.
 pub fn is_in_foreground() -> bool {
-    Stat::read("self").is_some_and(|stat| stat.group == stat.foreground)
+    let terminal = std::fs::File::open("/dev/tty").ok();
+    let foreground = terminal.and_then(|terminal| rustix::termios::tcgetpgrp(terminal).ok());
+    foreground.is_some_and(|group| Some(group.as_raw_nonzero().get()) == own_group())
 }
 
 /// The process group of this process, unless it has no id in this namespace.
 pub(crate) fn own_group() -> Option<i32> {
-    Stat::read("self").map(|stat| stat.group).filter(|group| *group > 0)
+    // `getpgrp` has no result for a group of another namespace, and only Linux has these.
+    let group = Stat::read("self").map_or_else(|| getpgrp().as_raw_nonzero().get(), |stat| stat.group);
+    (group > 0).then_some(group)
 }
 
 /// The exit code as a shell shows it.
@@ -96,16 +100,14 @@ impl Descendants {
 struct Stat {
     parent: i32,
     group: i32,
-    /// The foreground group of the process's terminal, or -1.
-    foreground: i32,
 }
 
 impl Stat {
     fn read(process: &str) -> Option<Self> {
-        let line = std::fs::read(format!("/proc/{process}/stat")).ok()?;
+        let line = platform::read_proc(&format!("{process}/stat")).ok()?;
         // The program's name comes first, in parentheses, and may contain any bytes.
-        let fields = str::from_utf8(line.rsplit(|byte| *byte == b')').next()?).ok()?;
+        let fields = line.rsplit(')').next()?;
         let field = |at| fields.split_whitespace().nth(at)?.parse().ok();
-        Some(Self { parent: field(1)?, group: field(2)?, foreground: field(5)? })
+        Some(Self { parent: field(1)?, group: field(2)? })
     }
 }

@@ -61,6 +61,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_server::state::ServerState;
 
 use login::Logins;
+pub use millrace_services::caller::Caller as Services;
 pub use port::Ports;
 pub use server::Servers;
 pub use start::start;

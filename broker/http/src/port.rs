@@ -4,12 +4,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
-use millrace_metadata::config::ADMIN_OPEN;
+use millrace_metadata::config::{ADMIN_LISTENER, ADMIN_OPEN, MONITORING_LISTENER, SCHEMA_REGISTRY_LISTENER};
 use millrace_metadata::security::Authorizer;
 use millrace_server::config::{Config, demands_login};
 use millrace_server::error::StartError;
 use millrace_server::life::preflight::admin_tls;
 use millrace_server::net::address::host_name;
+use millrace_server::net::bind::{Twin, bind};
 use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
 use millrace_types::SecurityProtocol;
@@ -38,13 +39,24 @@ impl Ports {
         let site = SitePolicy::new(config, &host_name());
         let tls = admin_tls(config)?;
         tls.iter().for_each(ServerTls::follow);
-        let bind = |address, setting| Port::bind(address, setting, site.clone(), tls.clone());
-        let admin = config.admin.map(|address| bind(address, "--admin, `admin.listener`")).transpose()?;
-        let registry = config.registry.map(|address| bind(address, "`schema.registry.listener`")).transpose()?;
+        let twin = |key: &str| Twin::of_host("", config.default_hosts.contains(key));
+        let bind = |address, key, setting| Port::bind(address, twin(key), setting, site.clone(), tls.clone());
+        let admin = config.admin.map(|address| bind(address, ADMIN_LISTENER.name, "--admin, `admin.listener`"));
+        let admin = admin.transpose()?;
+        let key = SCHEMA_REGISTRY_LISTENER.name;
+        let registry = config.registry.map(|address| bind(address, key, "`schema.registry.listener`")).transpose()?;
         config.admin.or(config.registry).into_iter().for_each(|address| warn_of_risks(config, &site, address));
         let monitoring = config
             .monitoring
-            .map(|address| Port::bind(address, "`monitoring.listener`", SitePolicy::of_monitoring(), None))
+            .map(|address| {
+                Port::bind(
+                    address,
+                    twin(MONITORING_LISTENER.name),
+                    "`monitoring.listener`",
+                    SitePolicy::of_monitoring(),
+                    None,
+                )
+            })
             .transpose()?;
         let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
         let all_log_in = names.all(|name| demands_login(&config.broker, name, config.protocol(name)));
@@ -63,11 +75,11 @@ impl Ports {
     }
 }
 
-/// A bound socket.
+/// A bound port.
 pub(crate) struct Port {
     pub(super) url: String,
     pub(super) site: SitePolicy,
-    listener: TcpListener,
+    sockets: Vec<TcpListener>,
     tls: Option<Arc<ServerTls>>,
 }
 
@@ -75,15 +87,16 @@ impl Port {
     /// An error names the `setting` that moves the port.
     pub(super) fn bind(
         address: SocketAddr,
+        twin: Twin,
         setting: &str,
         site: SitePolicy,
         tls: Option<Arc<ServerTls>>,
     ) -> Result<Self, StartError> {
         let url = |address: SocketAddr| format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
-        let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let bound = bind(&[address], twin).and_then(|sockets| Ok((sockets[0].local_addr()?, sockets)));
         let failed = |source| StartError::Bind { address: format!("{} ({setting})", url(address)), source };
-        let (chosen, listener) = bound.map_err(failed)?;
-        Ok(Self { url: url(chosen), site, listener, tls })
+        let (chosen, sockets) = bound.map_err(failed)?;
+        Ok(Self { url: url(chosen), site, sockets, tls })
     }
 
     /// Starts a server for `routes`. It has an audit log if `shared` is given.
@@ -96,7 +109,7 @@ impl Port {
         let options =
             Options { tls: self.tls.clone(), connections_max, is_exposed: self.site.hosts != Hosts::Loopback, shared };
         let site = Data::new(self.site.clone());
-        Server::start(&self.listener, options, Box::new(move |config| routes(config.app_data(site))))
+        Server::start(&self.sockets, options, Box::new(move |config| routes(config.app_data(site))))
     }
 }
 

@@ -13,7 +13,7 @@ use millrace_server::own_client::remote::RemoteClient;
 use millrace_server::state::ServerState;
 use millrace_services::app::Service;
 use millrace_services::background;
-use millrace_services::caller::Options;
+use millrace_services::caller::{Caller, Options};
 use millrace_services::host::Task;
 
 use super::app::Routes;
@@ -36,6 +36,7 @@ const SHARE_PER_CONNECTION: usize = 64 << 10;
 const MONITORING_CONNECTIONS_MAX: usize = 32;
 
 /// Starts the HTTP interface, with one thread for each port, one for the history, and one for the calls of other brokers.
+/// Returns them, and the broker as a caller of its services.
 ///
 /// # Errors
 /// When a thread cannot be started.
@@ -45,7 +46,7 @@ pub fn start(
     shared: &Arc<ServerState>,
     recorder: PrometheusHandle,
     apps: &'static [&'static dyn Routes],
-) -> Result<Servers, StartError> {
+) -> Result<(Servers, Caller), StartError> {
     let client = LocalClient::new(Arc::clone(shared));
     let others = RemoteClient::new(Arc::clone(shared));
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
@@ -68,6 +69,7 @@ pub fn start(
     let logins = Logins::new();
     let has_login = config.has_http_login();
     let state = Data::new(State { shared: Arc::clone(shared), broker: broker.clone(), recorder, logins, has_login });
+    let services = broker.clone();
     let mut servers = Vec::new();
     if let Some(port) = &ports.admin {
         let state = state.clone();
@@ -100,5 +102,5 @@ pub fn start(
         }
         background::run(state.broker.clone(), stopped).await;
     })?);
-    Ok(Servers(servers))
+    Ok((Servers(servers), services))
 }

@@ -7,19 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_types::SecurityProtocol;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 
 use crate::error::StartError;
 use crate::inbox::message::{AcceptedSocket, ArbiterMessage};
 use crate::metrics::logins::CONNECTIONS_ANONYMOUS;
 use crate::net::accept_rate::AcceptRate;
 use crate::net::address::ListenerAddress;
+use crate::net::bind::{Twin, bind};
 use crate::net::limits::ExceededLimit;
 use crate::state::ServerState;
 use crate::tls::ListenerSecurity;
-
-/// The maximum number of connections that the kernel queues until they are accepted.
-const BACKLOG: u32 = 1_024;
 
 /// How long to wait after a failed accept, usually because the process has no descriptor left.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -42,36 +40,27 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Binds every address that the listener's host resolves to. Succeeds if at least one can be bound.
+    /// Binds the listener's address with its `twin`. Another name than `localhost` may have any number of addresses,
+    /// of which one must be free.
     ///
     /// # Errors
     /// When no address can be bound.
-    pub(crate) fn bind(mut address: ListenerAddress, security: ListenerSecurity) -> Result<Self, StartError> {
+    pub(crate) fn bind(
+        mut address: ListenerAddress,
+        twin: Twin,
+        security: ListenerSecurity,
+    ) -> Result<Self, StartError> {
         let failed = |source| StartError::Bind { address: format!("{address} (--listen, `listeners`)"), source };
         let resolved = address.resolve().map_err(failed)?;
-        let mut sockets: Vec<TcpListener> = Vec::new();
-        let mut port = address.port;
-        let mut first_error = None;
-        for mut candidate in resolved {
-            candidate.set_port(port);
-            match bind(candidate) {
-                Ok(socket) => {
-                    // Bind the listener's remaining addresses to this port too, in case port 0 let the kernel choose.
-                    port = socket.local_addr().map_err(failed)?.port();
-                    sockets.push(socket);
-                    if address.host.is_empty() {
-                        // One wildcard socket is enough: IPv6 is tried first, and accepts IPv4 connections too.
-                        break;
-                    }
-                }
-                Err(error) => first_error = first_error.or(Some(error)),
+        let mut bound = bind(&resolved, twin);
+        if !address.host.is_empty() && !address.host.eq_ignore_ascii_case("localhost") {
+            for further in resolved.into_iter().skip(1) {
+                bound = bind_further(bound, further);
             }
         }
-        if sockets.is_empty() {
-            let none = || io::Error::new(io::ErrorKind::AddrNotAvailable, "the host has no address");
-            return Err(failed(first_error.unwrap_or_else(none)));
-        }
-        address.port = port;
+        let sockets = bound.and_then(|all| all.into_iter().map(TcpListener::from_std).collect::<io::Result<Vec<_>>>());
+        let sockets = sockets.map_err(failed)?;
+        address.port = sockets[0].local_addr().map_err(failed)?.port();
         security.tls.iter().for_each(|tls| tls.follow());
         Ok(Self { address, security, sockets })
     }
@@ -87,13 +76,15 @@ impl Listener {
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
-    // Without `SO_REUSEADDR`, a restart would have to wait until old connections of the previous process have timed
-    // out.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+/// Adds `address` to the sockets of a name, if it is free. It gets their port, in case the kernel has chosen that.
+fn bind_further(
+    bound: io::Result<Vec<std::net::TcpListener>>,
+    mut address: SocketAddr,
+) -> io::Result<Vec<std::net::TcpListener>> {
+    let Ok(mut sockets) = bound else { return bind(&[address], Twin::Never).or(bound) };
+    address.set_port(sockets[0].local_addr()?.port());
+    sockets.extend(bind(&[address], Twin::Never).unwrap_or_default());
+    Ok(sockets)
 }
 
 async fn accept(listener: TcpListener, name: Arc<str>, security: ListenerSecurity, shared: Arc<ServerState>) {

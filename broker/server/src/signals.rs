@@ -108,8 +108,16 @@ impl Signals {
 
 /// Whether the process was started with `signal` ignored. Call this before installing a handler for the signal.
 fn is_ignored(signal: SignalKind) -> bool {
-    let status = millrace_storage::platform::read_proc("self/status").unwrap_or_default();
-    ignores(&status, signal.as_raw_value())
+    match millrace_storage::platform::read_proc("self/status") {
+        Ok(status) => ignores(&status, signal.as_raw_value()),
+        Err(_) => child_survives(signal.as_raw_value()),
+    }
+}
+
+/// A child inherits the ignored signals, so one that signals itself tells them without /proc.
+fn child_survives(signal: i32) -> bool {
+    let script = format!("ulimit -c 0; kill -{signal} $$");
+    std::process::Command::new("/bin/sh").args(["-c", &script]).output().is_ok_and(|ended| ended.status.success())
 }
 
 fn ignores(status: &str, signal: i32) -> bool {

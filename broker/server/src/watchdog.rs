@@ -22,7 +22,7 @@ use std::thread::Builder;
 use std::time::Duration;
 
 use millrace_types::Instant;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::clock::Clock;
 use stalls::Stalls;
@@ -54,6 +54,8 @@ pub struct Watchdog {
     /// The number of replicas on a full disk.
     full: AtomicUsize,
     stalls: AtomicU64,
+    /// A test pauses the broker by holding this lock. Each of the broker's threads then waits for it.
+    pub(crate) gate: RwLock<()>,
     stopped: Mutex<bool>,
     stop: Condvar,
 }
@@ -68,6 +70,7 @@ impl Watchdog {
             hung: AtomicUsize::new(0),
             full: AtomicUsize::new(0),
             stalls: AtomicU64::new(0),
+            gate: RwLock::new(()),
             stopped: Mutex::new(false),
             stop: Condvar::new(),
         }
@@ -220,6 +223,7 @@ fn watch_arbiters(watchdog: &Watchdog, clock: Clock, session_timeout: Duration, 
     let mut hung = ConditionStart::default();
     let mut waited = false;
     while watchdog.wait() {
+        drop(watchdog.gate.read());
         let now = clock.instant();
         stalls.report(clock.now(), &watchdog.stalls);
         let arbiters = watch.check(watchdog, now);

@@ -46,6 +46,9 @@ pub fn run(broker: Caller, stopped: LocalBoxFuture<'static, ()>) -> LocalBoxFutu
         for task in broker.apps().flat_map(|app| app.tasks(&broker)) {
             broker.host.spawn(task);
         }
+        if let Some(faults) = broker.node.faults.get().cloned() {
+            broker.host.spawn(Box::pin(crate::fault_causes::serve(broker.clone(), faults)));
+        }
         stopped.await;
         for app in broker.apps() {
             app.stop(&broker);

@@ -10,7 +10,7 @@ use millrace_types::{ErrorCode, Principal};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
-use crate::records::RecordResult;
+use crate::record_result::RecordResult;
 
 /// The future result of a service.
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, ServiceError>>;

@@ -102,13 +102,47 @@ fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environm
     let account = Account::new(&url, options, web, environment)?;
     let profile = options.profile.clone().or_else(|| environment("AWS_PROFILE").filter(|_| is_s3));
     match &options.credentials {
-        Credentials::Static(None) => Err(OpenError::Credentials(
-            "set remote.credentials.file, or set remote.credentials to web-identity or instance".to_owned(),
-        )),
+        Credentials::Static(None) => match environment("GOOGLE_APPLICATION_CREDENTIALS") {
+            Some(file) if url.scheme() == "gs" => {
+                credentials::following(&PathBuf::from(file), None, move |text| account.open(Identity::File(text)))
+            }
+            _ => account.open(Identity::File(&of_variables(url.scheme(), environment)?)),
+        },
         Credentials::Static(Some(file)) => {
             credentials::following(file, profile, move |text| account.open(Identity::File(text)))
         }
         Credentials::WebIdentity => account.open(Identity::Web(environment)),
         Credentials::Instance => account.open(Identity::Instance(environment)),
     }
+}
+
+/// The variables with static credentials, each after its scheme and its name in a file.
+const VARIABLES: [(&str, &str, &str); 5] = [
+    ("s3", "aws_access_key_id", "AWS_ACCESS_KEY_ID"),
+    ("s3", "aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
+    ("s3", "aws_session_token", "AWS_SESSION_TOKEN"),
+    ("az", "account_key", "AZURE_STORAGE_KEY"),
+    ("az", "sas_token", "AZURE_STORAGE_SAS_TOKEN"),
+];
+
+/// Returns the credentials in the provider's usual variables, as the text of a file.
+fn of_variables(scheme: &str, environment: Environment<'_>) -> Result<String, OpenError> {
+    let own = VARIABLES.into_iter().filter(|(of, ..)| *of == scheme);
+    // A secret that was made from a file often ends with a line end.
+    let text: String =
+        own.filter_map(|(_, key, name)| Some(format!("{key}={}\n", environment(name)?.trim()))).collect();
+    let (is_whole, needed) = match scheme {
+        "s3" => (
+            ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].into_iter().all(|name| environment(name).is_some()),
+            "both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        ),
+        "az" => (text.lines().count() == 1, "either AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN"),
+        _ => (false, "GOOGLE_APPLICATION_CREDENTIALS"),
+    };
+    if is_whole {
+        return Ok(text);
+    }
+    let advice =
+        format!("set remote.credentials.file, or {needed}, or set remote.credentials to web-identity or instance");
+    Err(OpenError::Credentials(advice))
 }

@@ -1,5 +1,8 @@
 //! `millrace dev`: its command, its faults, and that nothing stays behind.
 
+mod aftermath;
+mod steering;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -56,6 +59,20 @@ impl Dev {
             http::request(self.connect(field), DEADLINE, "GET", "/dev/openapi.json", "").expect("a response");
         let document: Value = serde_json::from_str(&text).expect("JSON");
         http::request_against(&document, self.connect(field), method, path, body).expect("a response")
+    }
+
+    /// Sends a request to the control port that must succeed.
+    #[track_caller]
+    fn control(&self, path: &str, body: &Value) -> Value {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let (status, answer) = self.http("control", "POST", &format!("/dev/{path}"), &body);
+        assert!(status < 300, "{path}: {answer}");
+        serde_json::from_str(&answer).expect("JSON")
+    }
+
+    fn client(&self, at: usize) -> millrace_kit::Client {
+        let address = self.addresses["brokers"][at]["kafka"].as_str().expect("a broker");
+        millrace_kit::Client::connect(address.parse().expect("an address"))
     }
 
     /// Runs a script in which `$0` is the binary, and returns its output.

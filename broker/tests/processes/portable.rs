@@ -5,6 +5,18 @@ use crate::common::joined::Joined;
 use crate::common::shell::Shell;
 
 #[test]
+fn without_proc_nohup_keeps_a_broker_and_a_command_of_dev_stays_in_the_group_of_its_caller() {
+    let script = r#"trap '' HUP
+        own=$(cut -d ' ' -f 5 /proc/$$/stat)
+        "$0" dev -- sh -c '[ "$(cut -d " " -f 5 /proc/$$/stat)" = "$1" ] && [ "$(cut -d " " -f 5 /proc/$PPID/stat)" != "$1" ] &&
+            kill -HUP $PPID && "$0" topic create t' "$0" "$own""#;
+    let mut command = std::process::Command::new("sh");
+    let output =
+        command.args(["-c", script]).arg(millrace_kit::binary()).env("PORTABLE_MILLRACE", "1").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn a_cluster_without_the_calls_of_linux_keeps_its_records_through_a_kill() {
     let mut joined = Joined::places(3, &["log.segment.bytes=1MiB"]);
     let start = |joined: &mut Joined| {

@@ -105,7 +105,7 @@ impl Descriptors {
             opened => {
                 drop(spare);
                 let dir = opened?;
-                let synced = dir.sync_all();
+                let synced = crate::platform::sync_directory(&dir);
                 // A connection or a segment may have taken the place of the spare descriptor at its last use.
                 self.spare.lock().get_or_insert(dir);
                 return synced;
@@ -114,7 +114,7 @@ impl Descriptors {
         // The lock is held to the end, so that the flush threads take turns at the one place.
         *spare = None;
         let dir = spare.insert(open()?);
-        dir.sync_all()
+        crate::platform::sync_directory(dir)
     }
 
     /// Logs advice for the operator the first time that `error` shows that the process is out of descriptors.
@@ -281,6 +281,9 @@ impl Descriptor {
             self.changed.store(false, Ordering::Release);
             (slot.file.clone(), slot.old.take())
         };
+        if crate::platform::is_temporary() {
+            return Ok(());
+        }
         // This is `fdatasync` on Linux, and `F_FULLFSYNC` on macOS, whose `fsync` leaves data in the disk's cache.
         let flushed = file.map_or(Ok(()), |file| file.sync_data());
         let flushed = flushed.and_then(|()| old.map_or(Ok(()), |old| old.flush(len)));

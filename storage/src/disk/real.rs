@@ -141,7 +141,8 @@ impl Disk for RealDisk {
     }
 
     fn is_copy_on_write(&self) -> bool {
-        self.copy_on_write.is_some()
+        // Temporary files have no space ahead either, so a log gains nothing by large steps or a spare file.
+        self.copy_on_write.is_some() || platform::is_temporary()
     }
 
     fn space(&self) -> Result<Space, DiskError> {

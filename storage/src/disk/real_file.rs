@@ -71,7 +71,14 @@ impl RealFile {
             .map_err(|error| self.failed("mmap")(io::Error::new(io::ErrorKind::InvalidInput, error)))?;
         let file = self.descriptor.file().map_err(self.failed("mmap"))?;
         let owner = Arc::downgrade(&self.descriptor);
-        Mapping::new(&file, owner, len, &self.path).map_err(self.failed("mmap"))
+        let explained = |error: io::Error| match Errno::from_io_error(&error) {
+            Some(Errno::NODEV) => io::Error::other(
+                "this filesystem cannot map files, as FUSE with direct_io and some shared folders of virtual machines \
+                 cannot; put the data directory on a local disk or volume",
+            ),
+            _ => error,
+        };
+        Mapping::new(&file, owner, len, &self.path).map_err(explained).map_err(self.failed("mmap"))
     }
 
     /// Returns a mapping that covers `range`, of which the caller touches at most the first `touches` bytes.
@@ -148,6 +155,9 @@ impl File for RealFile {
             return Ok(());
         }
         let allocated = self.descriptor.change(|file| {
+            if crate::platform::is_temporary() {
+                return file.set_len(len);
+            }
             let allocated = crate::platform::allocate(file, &(old..len));
             or_write_zeros(allocated, file, old..len).inspect_err(|_| {
                 // A failed allocation may have grown the file partway, so shrink it back to free that space. No records
@@ -232,7 +242,9 @@ impl File for RealFile {
     fn write_back(&self, range: Range<u64>) {
         // Early write-back is only an optimisation, so it is skipped if the file cannot be reopened. The next flush
         // reports any I/O error.
-        if let Ok(file) = self.descriptor.file() {
+        if !crate::platform::is_temporary()
+            && let Ok(file) = self.descriptor.file()
+        {
             mmap::write_back(&file, &range);
         }
     }

@@ -126,19 +126,20 @@ impl LockedDir {
         for made in missing {
             let made = made.canonicalize().map_err(failed("resolve"))?;
             let parent = fs::File::open(made.parent().unwrap_or(&made)).map_err(failed("open"))?;
-            parent.sync_all().map_err(failed("fsync"))?;
+            platform::sync_directory(&parent).map_err(failed("fsync"))?;
         }
         let lock = fs::File::options().write(true).create(true).truncate(false).open(root.join(LOCK));
         let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockExclusive)?;
         let boot_id = boot_id(&lock.0, root).map_err(failed("read the boot id of"))?;
-        if let Some(cause) = missing_durability(root) {
+        let lasts = !platform::is_temporary();
+        if lasts && let Some(cause) = missing_durability(root) {
             tracing::warn!(
                 directory = %root.display(), cause,
                 "flushes do not reach a disk, so a power failure can lose acknowledged records"
             );
         }
         let real = RealDisk::open(root)?;
-        if let Some(filesystem) = real.copy_on_write() {
+        if lasts && let Some(filesystem) = real.copy_on_write() {
             tracing::warn!(
                 directory = %root.display(), ?filesystem, has_emergency_reserve = filesystem != CopyOnWrite::Zfs,
                 "the filesystem copies on write, so a full disk can need free space from outside and a restart; \
@@ -148,6 +149,7 @@ impl LockedDir {
         let most = match real.copy_on_write() {
             // Its files would hold no space.
             Some(CopyOnWrite::Zfs) => 0,
+            _ if !lasts => 0,
             _ if platform::is_in_memory(root) => RESERVE_IN_MEMORY,
             _ => u64::MAX,
         };

@@ -15,6 +15,7 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Whether the calls of Linux are used.
@@ -22,6 +23,23 @@ use std::time::Duration;
 pub fn is_linux() -> bool {
     static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("PORTABLE_MILLRACE").is_some());
     cfg!(target_os = "linux") && !(cfg!(debug_assertions) && *IS_PORTABLE)
+}
+
+static IS_TEMPORARY: AtomicBool = AtomicBool::new(false);
+
+/// Declares that the data of this process end with it, as those of `millrace dev` do. From now on, a flush only leaves
+/// bytes in the page cache, and a file takes no space before it is written.
+pub fn make_temporary() {
+    IS_TEMPORARY.store(true, Ordering::Relaxed);
+}
+
+pub(crate) fn is_temporary() -> bool {
+    IS_TEMPORARY.load(Ordering::Relaxed)
+}
+
+/// Makes the names in a directory durable.
+pub(crate) fn sync_directory(directory: &File) -> io::Result<()> {
+    if is_temporary() { Ok(()) } else { directory.sync_all() }
 }
 
 /// A filesystem that writes changed blocks to new places. Any write can need space there, even into an allocated range.

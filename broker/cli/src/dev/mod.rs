@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
 use clap::Args;
-use millrace_metadata::config::{BROKER_ID, CLUSTER_FILE, CLUSTER_JOIN, LOG_DIR, NODE_ID, PEER_LISTENER};
+use millrace_metadata::config::{CLEANUP_POLICY, CLUSTER_FILE, CLUSTER_JOIN, LOG_DIR, PEER_LISTENER};
 use millrace_metadata::{NewTopic, check_topic_name};
 use millrace_server::error::StartError;
 
@@ -52,10 +52,11 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "1|3", default_value_t = 1, value_parser = brokers)]
     pub brokers: u8,
     /// A topic to create. May be repeated [default partitions: num.partitions].
-    #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = topic)]
+    #[arg(long = "topic", value_name = "NAME[:PARTITIONS[:compact]]", value_delimiter = ',', value_parser = topic)]
     pub topics: Vec<NewTopic>,
-    /// A configuration key for all brokers, as num.partitions=3. May be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
+    /// A configuration key for all brokers, as num.partitions=3, or with ID: before it for one. An id or a port is that
+    /// of the first broker, and the others get the following ones. May be repeated.
+    #[arg(long, value_name = "[ID:]KEY=VALUE", value_parser = setting)]
     pub set: Vec<(String, String)>,
     /// Have Kafka's limits, defaults and delays, and refuse the settings that Kafka refuses.
     #[arg(long)]
@@ -67,7 +68,7 @@ fn brokers(text: &str) -> Result<u8, &'static str> {
 }
 
 fn topic(text: &str) -> Result<NewTopic, &'static str> {
-    let mut parts = text.splitn(2, ':').map(str::trim);
+    let mut parts = text.splitn(3, ':').map(str::trim);
     let mut topic = NewTopic::with_defaults(parts.next().unwrap_or_default());
     check_topic_name(&topic.name)
         .map_err(|_| "a name has 1 to 249 ASCII letters, digits, dots, underscores or hyphens")?;
@@ -75,21 +76,22 @@ fn topic(text: &str) -> Result<NewTopic, &'static str> {
         let count = count.parse::<i32>().ok().filter(|count| *count > 0);
         topic.partitions = count.ok_or("write the partitions as a number from 1 on, as in orders:3")?;
     }
+    match parts.next() {
+        Some(policy) if policy.eq_ignore_ascii_case("compact") => {
+            topic.configs.push((CLEANUP_POLICY.name.to_owned(), Some("compact".to_owned())));
+        }
+        Some(_) => {
+            return Err("only `compact` may follow the partitions; --set initial.topics=NAME:3:1 also takes replicas");
+        }
+        None => {}
+    }
     Ok(topic)
 }
 
 fn setting(text: &str) -> Result<(String, String), String> {
     let (key, value) = key_value(text)?;
-    let own = [
-        LOG_DIR.name,
-        "log.dirs",
-        NODE_ID.name,
-        BROKER_ID.name,
-        CLUSTER_FILE.name,
-        CLUSTER_JOIN.name,
-        PEER_LISTENER.name,
-    ];
-    if own.iter().any(|name| name.eq_ignore_ascii_case(key.trim())) {
+    let own = [LOG_DIR.name, "log.dirs", CLUSTER_FILE.name, CLUSTER_JOIN.name, PEER_LISTENER.name];
+    if own.iter().any(|name| name.eq_ignore_ascii_case(key.rsplit(':').next().unwrap_or_default().trim())) {
         return Err("`millrace dev` sets this key itself; TMPDIR moves its data, and `millrace serve` takes all keys"
             .to_owned());
     }
@@ -111,6 +113,7 @@ mod tests {
     #[test]
     fn wrong_flags_are_refused() {
         assert_eq!(["a", "a:3"].map(|text| topic(text).unwrap().partitions), [-1, 3]);
+        assert_eq!(topic("a:1:Compact").unwrap().configs, [("cleanup.policy".to_owned(), Some("compact".to_owned()))]);
         assert!(["", ":3", "a b", "a:", "a:0", "a:1:1"].into_iter().all(|text| topic(text).is_err()));
         assert!(brokers("2").is_err() && setting("log.dirs=/data").is_err() && setting("num.partitions").is_err());
     }

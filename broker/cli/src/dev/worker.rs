@@ -42,8 +42,9 @@ use crate::processes::{Descendants, own_group, reap};
 const GRACE: Duration = Duration::from_secs(5);
 
 /// The variables of the command, each with its field of the JSON line.
-const VARIABLES: [(&str, &str); 5] = [
+const VARIABLES: [(&str, &str); 6] = [
     ("KAFKA_BOOTSTRAP_SERVERS", "bootstrap"),
+    ("SPRING_KAFKA_BOOTSTRAP_SERVERS", "bootstrap"),
     ("SCHEMA_REGISTRY_URL", "registry"),
     ("MILLRACE_BOOTSTRAP", "bootstrap"),
     ("MILLRACE_ADMIN_URL", "admin"),

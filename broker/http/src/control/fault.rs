@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_node::api::APIS;
-use millrace_node::fault::{Action, ApiKey, ErrorCode, Fault, FaultStatus};
+use millrace_node::fault::{Action, ApiKey, ErrorCode, Fault, FaultStatus, Selection};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -14,6 +14,9 @@ struct NewFault {
     action: String,
     api: Option<Value>,
     topic: Option<String>,
+    partition: Option<i32>,
+    group: Option<String>,
+    transactional_id: Option<String>,
     client: Option<String>,
     broker: Option<i32>,
     count: Option<i64>,
@@ -21,7 +24,7 @@ struct NewFault {
     delay_ms: Option<u64>,
 }
 
-pub(super) fn parse(body: &[u8]) -> Result<Fault, String> {
+pub(super) fn parse(body: &[u8]) -> Result<(Fault, Selection), String> {
     let new: NewFault = millrace_services::input::read(body)
         .map_err(|error| format!("the body is no fault in JSON: {}", error.message()))?;
     let action = match (plain(&new.action).as_str(), &new.error, new.delay_ms) {
@@ -45,7 +48,8 @@ pub(super) fn parse(body: &[u8]) -> Result<Fault, String> {
         count => return Err(format!("`count` is {count}; use a number from 1 on, or -1 for no limit")),
     };
     let api = new.api.as_ref().map(api_key).transpose()?;
-    Ok(Fault { action, api, topic: new.topic, client: new.client, broker: new.broker, count })
+    let selection = Selection { partition: new.partition, group: new.group, transactional_id: new.transactional_id };
+    Ok((Fault { action, api, topic: new.topic, client: new.client, broker: new.broker, count }, selection))
 }
 
 pub(super) fn show(status: &FaultStatus) -> Value {
@@ -64,6 +68,9 @@ pub(super) fn show(status: &FaultStatus) -> Value {
         "delay_ms": delay_ms,
         "api": fault.api.map(|api| format!("{api:?}")),
         "topic": fault.topic,
+        "partition": status.selection.partition,
+        "group": status.selection.group,
+        "transactional_id": status.selection.transactional_id,
         "client": fault.client,
         "broker": fault.broker,
         "count": number(fault.count),
@@ -112,7 +119,7 @@ mod tests {
             (json!(2), json!(6)),
         ] {
             let body = json!({"action": "error", "api": api, "error": error, "topic": null}).to_string();
-            assert_eq!(parse(body.as_bytes()).unwrap(), expected);
+            assert_eq!(parse(body.as_bytes()).unwrap().0, expected);
         }
     }
 

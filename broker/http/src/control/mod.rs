@@ -1,4 +1,4 @@
-//! The control port of `millrace dev`: faults, and the stop and start of brokers.
+//! The control port of `millrace dev`: faults, the state of brokers, leaders, and waits.
 //!
 //! It belongs to no broker, so it answers while all of them are stopped, and `millrace serve` cannot reach its routes.
 //!
@@ -6,6 +6,9 @@
 //! and any request with an `Origin` header.
 
 mod fault;
+mod steering;
+
+use std::sync::Arc;
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
@@ -14,7 +17,10 @@ use actix_web::web::{self, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use millrace_node::fault::Faults;
 use millrace_server::error::{StartError, chain};
-use serde_json::json;
+use millrace_server::net::bind::Twin;
+use millrace_services::caller::Caller;
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
 
 use crate::error::ApiError;
 use crate::parameters::{Declared, body, refuse_empty_name};
@@ -26,21 +32,63 @@ use crate::{gate, routes};
 
 const CONNECTIONS_MAX: usize = 64;
 
-/// Starts a broker (`true`) or stops it, and blocks until that is done.
-pub type Switch = Box<dyn Fn(bool) -> Result<(), StartError> + Send + Sync>;
+/// An order for a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the manual explains the routes of these names")]
+pub enum Verb {
+    Start,
+    Stop,
+    Kill,
+    Pause,
+    Resume,
+}
+
+const VERBS: [(&str, Verb); 5] = [
+    ("start", Verb::Start),
+    ("stop", Verb::Stop),
+    ("kill", Verb::Kill),
+    ("pause", Verb::Pause),
+    ("resume", Verb::Resume),
+];
+
+/// The state of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BrokerState {
+    /// It runs, or waits for a majority to start with.
+    Running,
+    /// It stands still.
+    Paused,
+    /// It was stopped or killed.
+    Stopped,
+}
+
+/// The brokers of a test.
+pub trait Brokers: Send + Sync {
+    /// Their ids.
+    fn ids(&self) -> &[i32];
+
+    /// The services of those that run.
+    fn running(&self) -> Vec<Caller>;
+
+    /// Gives an order to the broker with the index `at` in [`Self::ids`], and blocks until it is carried out.
+    ///
+    /// # Errors
+    /// When the broker cannot start.
+    fn switch(&self, at: usize, verb: Verb) -> Result<BrokerState, StartError>;
+}
 
 struct Control {
     faults: Faults,
-    brokers: Vec<Switch>,
+    brokers: Arc<dyn Brokers>,
 }
 
-/// Serves the control routes on a free loopback port, and returns their URL. The `brokers` have the ids from 1 on.
+/// Serves the control routes on a free loopback port, and returns their URL.
 ///
 /// # Errors
 /// When the port cannot be bound, or its thread cannot be started.
-pub fn start(faults: Faults, brokers: Vec<Switch>) -> Result<(String, Servers), StartError> {
+pub fn start(faults: Faults, brokers: Arc<dyn Brokers>) -> Result<(String, Servers), StartError> {
     let site = SitePolicy { hosts: Hosts::Loopback, ..SitePolicy::of_monitoring() };
-    let port = Port::bind(([127, 0, 0, 1], 0).into(), "for faults", site, None)?;
+    let port = Port::bind(([127, 0, 0, 1], 0).into(), Twin::OfLoopback, "for faults", site, None)?;
     let control = Data::new(Control { faults, brokers });
     let server = port.serve(CONNECTIONS_MAX, None, move |config| {
         let headers = routes::HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add);
@@ -49,11 +97,13 @@ pub fn start(faults: Faults, brokers: Vec<Switch>) -> Result<(String, Servers), 
     Ok((format!("{}/dev", port.url), Servers(vec![server])))
 }
 
-/// Refuses the parts of a request that its route would ignore. No route has parameters, and only a new fault a body.
+/// Refuses the parts of a request that its route would ignore. No route has parameters, and few have a body.
 async fn checked_body(request: &HttpRequest, path: &[&str], payload: Payload) -> Result<web::Bytes, ApiError> {
     Declared::default().check(request)?;
     match (request.method().as_str(), path) {
-        ("POST", ["dev", "faults"]) => return body::read(request, payload.into_inner(), BODY_MAX).await,
+        ("POST", ["dev", "faults" | "groups" | "topics", ..]) => {
+            return body::read(request, payload.into_inner(), BODY_MAX).await;
+        }
         ("DELETE", _) => refuse_empty_name(request.path())?,
         _ => {}
     }
@@ -72,12 +122,11 @@ async fn answer(
         let message = "web pages cannot control brokers; send the request without an Origin header";
         return Err(ApiError::new(StatusCode::FORBIDDEN, "FORBIDDEN_ORIGIN", message.to_owned()));
     }
-    let missing = |message: String| ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message);
     let faults = &control.faults;
-    let count = control.brokers.len();
+    let brokers = &*control.brokers;
     let index = |id: &str| {
-        let found = (0..count).find(|at| (at + 1).to_string() == id);
-        found.ok_or_else(|| missing(format!("there is no broker {id}; the ids are 1 to {count}")))
+        let found = brokers.ids().iter().position(|known| known.to_string() == id);
+        found.ok_or_else(|| missing(format!("there is no broker {id}; the ids are {:?}", brokers.ids())))
     };
     let path: Vec<&str> = request.path().split('/').filter(|part| !part.is_empty()).collect();
     let body = checked_body(&request, &path, payload).await?;
@@ -93,31 +142,55 @@ async fn answer(
             }
         }
         ("POST", ["dev", "faults"]) => {
-            let wanted = fault::parse(&body).map_err(|error| ApiError::bad(&error))?;
+            let (wanted, selection) = fault::parse(&body).map_err(|error| ApiError::bad(&error))?;
             if let Some(id) = wanted.broker {
                 index(&id.to_string())?;
             }
-            let added = faults.add(wanted).map_err(|error| ApiError::bad(&error))?;
+            let added = faults.add_selected(wanted, selection).map_err(|error| ApiError::bad(&error))?;
             return Ok(HttpResponse::Created().json(fault::show(&added)));
         }
-        ("POST", ["dev", "brokers", id, verb @ ("start" | "stop")]) => {
-            let at = index(id)?;
-            let runs = *verb == "start";
-            let control = control.clone();
-            let done = web::block(move || control.brokers[at](runs).map_err(|error| chain(&error))).await;
-            done.unwrap_or_else(|error| Err(error.to_string()))
-                .map_err(|message| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE", message))?;
-            return Ok(HttpResponse::Ok().json(json!({"id": at + 1, "running": runs})));
+        ("POST", ["dev", "faults", id, "wait"]) => return steering::await_hits(faults, id, &body).await.map(ok),
+        ("POST", ["dev", "groups", id, "wait"]) => {
+            let id = percent_decode_str(id).decode_utf8_lossy();
+            return steering::await_group(brokers, &id, &body).await.map(ok);
         }
+        ("POST", ["dev", "topics", topic, "partitions", number, "leader"]) => {
+            return steering::move_leader(brokers, topic, number, &body).await.map(ok);
+        }
+        ("POST", ["dev", "brokers", id, verb]) => return switch(&control, index(id)?, verb).await.map(ok),
         (method, _) => {
             return Err(missing(format!(
-                "there is no {method} {}; use GET, POST or DELETE /dev/faults, DELETE /dev/faults/ID, or POST \
-                 /dev/brokers/ID/stop or /start",
+                "there is no {method} {}; GET /dev/openapi.json lists the routes",
                 request.path()
             )));
         }
     }
     Ok(HttpResponse::Ok().json(faults.list().iter().map(fault::show).collect::<Vec<_>>()))
+}
+
+async fn switch(control: &Control, at: usize, verb: &str) -> Result<Value, ApiError> {
+    let known = VERBS.into_iter().find(|(name, _)| *name == verb);
+    let (_, verb) =
+        known.ok_or_else(|| missing(format!("a broker cannot {verb}; use one of {:?}", VERBS.map(|it| it.0))))?;
+    let brokers = Arc::clone(&control.brokers);
+    let done = web::block(move || brokers.switch(at, verb).map_err(|error| chain(&error))).await;
+    let state = done
+        .unwrap_or_else(|error| Err(error.to_string()))
+        .map_err(|message| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE", message))?;
+    let id = control.brokers.ids()[at];
+    if state == BrokerState::Stopped && matches!(verb, Verb::Pause | Verb::Resume) {
+        let message = format!("broker {id} is stopped; start it first");
+        return Err(ApiError::new(StatusCode::CONFLICT, "BROKER_NOT_AVAILABLE", message));
+    }
+    Ok(json!({"id": id, "running": state != BrokerState::Stopped, "paused": state == BrokerState::Paused}))
+}
+
+fn ok(body: Value) -> HttpResponse {
+    HttpResponse::Ok().json(body)
+}
+
+fn missing(message: String) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use millrace_pools::Kind;
 use millrace_server::metrics::audit::HTTP_CONNECTIONS_EVICTED;
-use tokio::net::TcpListener;
+use millrace_server::net::bind::Acceptor;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -34,7 +34,7 @@ pub(super) type ConnectionTask = LocalBoxFuture<'static, ()>;
 
 /// Accepts connections and passes each to `answer`, until `stopped` completes.
 pub(super) async fn run(
-    listener: TcpListener,
+    mut listener: Acceptor,
     options: Rc<Options>,
     answer: Rc<dyn Fn(ConnectionStream) -> ConnectionTask>,
     stopped: impl Future<Output = ()>,

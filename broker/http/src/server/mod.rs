@@ -10,7 +10,7 @@ mod heads;
 
 use std::net::TcpListener;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix_http::HttpService;
@@ -20,8 +20,10 @@ use actix_web::dev::AppConfig;
 use actix_web::web::ServiceConfig;
 use futures_util::future::LocalBoxFuture;
 use millrace_server::error::StartError;
+use millrace_server::net::bind::Acceptor;
 use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 pub use connection::Connection;
@@ -52,6 +54,7 @@ pub(super) struct Options {
 #[derive(Debug)]
 pub(crate) struct Server {
     stop: watch::Sender<bool>,
+    runtime: Arc<OnceLock<Handle>>,
 }
 
 /// The running servers of a broker. They stop when this value is dropped.
@@ -59,6 +62,12 @@ pub(crate) struct Server {
 pub struct Servers(pub(crate) Vec<Server>);
 
 impl Servers {
+    /// The runtimes of their threads.
+    #[must_use]
+    pub fn runtimes(&self) -> Vec<Handle> {
+        self.0.iter().filter_map(|server| server.runtime.get().cloned()).collect()
+    }
+
     /// Stops accepting, and gives pending requests a second.
     pub async fn stop(&self) {
         for server in &self.0 {
@@ -71,22 +80,24 @@ impl Servers {
 }
 
 impl Server {
-    /// Serves `routes` on a bound socket, with one thread of its own.
+    /// Serves `routes` on bound sockets, with one thread of its own.
     pub(super) fn start(
-        listener: &TcpListener,
+        sockets: &[TcpListener],
         options: Options,
         routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     ) -> Result<Self, StartError> {
-        let listener = listener.try_clone().map_err(StartError::Thread)?;
-        listener.set_nonblocking(true).map_err(StartError::Thread)?;
+        let sockets: std::io::Result<Vec<_>> = sockets.iter().map(TcpListener::try_clone).collect();
+        let sockets = sockets.map_err(StartError::Thread)?;
         let (stop, stopping) = watch::channel(false);
+        let runtime = Arc::default();
+        let own = Arc::clone(&runtime);
         let run = move || {
-            if let Err(error) = actix_rt::System::new().block_on(serve(listener, options, routes, stopping)) {
+            if let Err(error) = system(&own).block_on(serve(sockets, options, routes, stopping)) {
                 tracing::error!(%error, "the admin interface has stopped");
             }
         };
         millrace_server::metrics::spawn("http", run).map_err(StartError::Thread)?;
-        Ok(Self { stop })
+        Ok(Self { stop, runtime })
     }
 
     /// Starts only a thread, which runs `work`. That gets a future that completes at the stop, and the stop waits for
@@ -96,25 +107,35 @@ impl Server {
         work: impl FnOnce(LocalBoxFuture<'static, ()>) -> F + Send + 'static,
     ) -> Result<Self, StartError> {
         let (stop, stopping) = watch::channel(false);
+        let runtime = Arc::default();
+        let own = Arc::clone(&runtime);
         let run = move || {
-            let system = actix_rt::System::new();
+            let system = system(&own);
             system.block_on(work(Box::pin(stopped(stopping.clone()))));
             // The stop must not wait for the runtime, whose blocking tasks may hang on the disk.
             drop(stopping);
         };
         millrace_server::metrics::spawn(name, run).map_err(StartError::Thread)?;
-        Ok(Self { stop })
+        Ok(Self { stop, runtime })
     }
 }
 
+/// Creates the system of this thread, and notes its `runtime`.
+fn system(runtime: &OnceLock<Handle>) -> actix_rt::SystemRunner {
+    let system = actix_rt::System::new();
+    runtime.get_or_init(|| system.runtime().tokio_runtime().handle().clone());
+    system
+}
+
 async fn serve(
-    listener: TcpListener,
+    sockets: Vec<TcpListener>,
     options: Options,
     routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     stopping: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
     let answer = answerer(routes, stopping.clone()).await?;
-    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let listener = Acceptor::new(&sockets)?;
+    drop(sockets);
     accept::run(listener, Rc::new(options), Rc::new(answer), stopped(stopping.clone())).await;
     Ok(())
 }

@@ -66,6 +66,13 @@ impl Arbiters {
         Ok(Self(arbiters))
     }
 
+    /// Runs a new `task` on each arbiter.
+    pub(crate) fn spawn_on_each<F: Future<Output = ()> + Send + 'static>(&self, task: impl Fn() -> F) {
+        for arbiter in &self.0 {
+            arbiter.spawn(task());
+        }
+    }
+
     /// Stops the arbiters and waits for their threads.
     pub(crate) fn stop(self) {
         for arbiter in &self.0 {

@@ -76,6 +76,8 @@ pub(super) fn address(
     let addresses = resolve(split(&text).1, if is_open { "0.0.0.0" } else { "127.0.0.1" })?;
     match addresses.iter().find(|address| !address.ip().to_canonical().is_loopback()) {
         Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(key.name, *outside)),
+        // A machine may name `::1` first for `localhost` although it lacks IPv6.
+        _ if leaves_host_open(&text) => Ok(addresses.into_iter().min_by_key(SocketAddr::is_ipv6)),
         _ => Ok(addresses.first().copied()),
     }
 }
@@ -91,6 +93,14 @@ pub(super) fn monitoring(broker: &BrokerConfig) -> Result<Option<SocketAddr>, St
             Ok(resolve(text, every)?.first().copied())
         }
     }
+}
+
+/// Whether an address is only a port, or has the host `localhost`.
+pub(super) fn leaves_host_open(text: &str) -> bool {
+    split(text.trim())
+        .1
+        .rsplit_once(':')
+        .is_none_or(|(host, _)| host.is_empty() || host.eq_ignore_ascii_case("localhost"))
 }
 
 /// Resolves `host:port`. A port alone gets `default_host`.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use millrace_metadata::config::{
     ADMIN_LISTENER, ADMIN_SECURITY_PROTOCOL, ADVERTISED_LISTENERS, BROKER_RACK, BrokerConfig, CLUSTER_FILE, CLUSTER_ID,
     CLUSTER_KEY_FILE, INITIAL_TOPICS, LISTENERS, LOG_DIR, LOG_LEVEL, MONITORING_LISTENER, NUM_NETWORK_THREADS,
-    PEER_SSL_KEYSTORE_LOCATION, REMOTE_STORE_URL, SCHEMA_REGISTRY_LISTENER,
+    PEER_SSL_KEYSTORE_LOCATION, REMOTE_STORE_URL, SCHEMA_REGISTRY_LISTENER, SECURITY_DIR,
 };
 
 use super::kafka_security::Jaas;
@@ -19,6 +19,7 @@ use super::{admin, cluster_file, id, kafka_variables, logins, store};
 use crate::error::StartError;
 use crate::logging;
 use crate::net::address::ListenerAddress;
+use crate::net::bind::Twin;
 use crate::tls::peer_certificates::PeerCertificates;
 
 /// The default number of arbiters (threads that serve connections and partitions). With more than two CPU cores, some
@@ -60,6 +61,8 @@ pub struct Config {
     pub registry: Option<SocketAddr>,
     /// Address for probes and metrics; `None` if it is disabled.
     pub monitoring: Option<SocketAddr>,
+    /// The keys of the listeners whose host the user has not chosen, so that they get both loopback addresses.
+    pub default_hosts: std::collections::BTreeSet<&'static str>,
     /// The data directory.
     pub data_dir: PathBuf,
     /// Threads that serve connections and partitions.
@@ -82,7 +85,24 @@ pub struct Config {
     pub(crate) kafka_variables: std::collections::BTreeSet<String>,
 }
 
+fn default_hosts(values: &Values, broker: &BrokerConfig) -> std::collections::BTreeSet<&'static str> {
+    let set_at = values.location(LISTENERS.name);
+    // A security folder sets the key, to change only the protocol of its default.
+    let of_kafka = (set_at.is_none() || set_at == values.location(SECURITY_DIR.name)).then_some(LISTENERS.name);
+    let of_http = [ADMIN_LISTENER, SCHEMA_REGISTRY_LISTENER, MONITORING_LISTENER].into_iter();
+    let of_http = of_http.filter(|key| broker.configured(*key).is_none_or(admin::leaves_host_open));
+    of_http.map(|key| key.name).chain(of_kafka).collect()
+}
+
 impl Config {
+    /// The further address of one of the `listeners`. Two listeners may share a port, with one family each.
+    pub(crate) fn twin_of(&self, listener: &ListenerAddress) -> Twin {
+        if listener.port != 0 && self.listeners.iter().filter(|other| other.port == listener.port).count() > 1 {
+            return Twin::Never;
+        }
+        Twin::of_host(&listener.host, self.default_hosts.contains(LISTENERS.name))
+    }
+
     /// Validates the values together. On errors, records them in `values` and returns `None`.
     pub(super) fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();
@@ -114,6 +134,7 @@ impl Config {
             Ok(threads) => threads,
         };
         Some(Self {
+            default_hosts: default_hosts(values, &broker),
             admin: admin?,
             admin_protocol: admin_protocol?,
             registry: registry?,

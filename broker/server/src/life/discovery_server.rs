@@ -18,7 +18,6 @@ use millrace_replica::Core;
 use millrace_storage::Disk;
 use millrace_storage::joining::{self, Unformatted};
 use millrace_types::Instant;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use super::peer_port::PeerPort;
@@ -26,6 +25,7 @@ use super::reminder::WarningTimer;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::error::StartError;
+use crate::net::bind::Acceptor;
 use crate::peer::discovery::{self, MAX_DISCOVERY_REQUESTS};
 use crate::peer::handshakes::Handshakes;
 use crate::peer::peer_acceptor::PeerAcceptor;
@@ -109,20 +109,17 @@ async fn answering<T>(
     answer: impl Fn(&DiscoveryRequest) -> Option<Answer>,
     work: impl Future<Output = T>,
 ) -> Result<T, StartError> {
-    let listener = port.listener.try_clone().and_then(|listener| {
-        listener.set_nonblocking(true)?;
-        TcpListener::from_std(listener)
-    });
-    let listener = listener.map_err(|source| StartError::Bind { address: port.address.to_string(), source })?;
+    let bind_error = |source| StartError::Bind { address: port.address.to_string(), source };
+    let mut listener = Acceptor::new(&port.sockets).map_err(bind_error)?;
     tokio::select! {
         result = work => Ok(result),
-        never = accept(&port.tls, &listener, &answer) => match never {},
+        never = accept(&port.tls, &mut listener, &answer) => match never {},
     }
 }
 
 async fn accept(
     tls: &PeerTls,
-    listener: &TcpListener,
+    listener: &mut Acceptor,
     answer: &impl Fn(&DiscoveryRequest) -> Option<Answer>,
 ) -> Infallible {
     // There are no sessions yet whose keepalives a handshake could delay, so the handshakes need no thread.

@@ -35,6 +35,7 @@ mod lost_logs;
 mod majority;
 mod member;
 mod metadata;
+mod mishaps;
 pub mod modes;
 pub(crate) mod orphans;
 mod outgoing_tls;

@@ -1,7 +1,7 @@
 //! Chooses and binds the address at which other brokers reach this one.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 
 use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, BrokerConfig, PEER_TLS};
@@ -12,12 +12,14 @@ use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 use crate::net::address::is_loopback;
+use crate::net::bind::Twin;
 use crate::peer::tls::PeerTls;
 
-/// The socket that other brokers connect to.
+/// The sockets that other brokers connect to.
 #[derive(Debug)]
 pub(crate) struct PeerPort {
-    pub(crate) listener: TcpListener,
+    /// The socket of its address, and that of the twin if there is one.
+    pub(crate) sockets: Vec<TcpListener>,
     /// The peer address that this broker advertises to other brokers.
     pub(crate) address: PeerAddress,
     /// The protection of the connections to and from other brokers.
@@ -31,7 +33,7 @@ impl PeerPort {
         let is_unchosen = config.peering.tls == PeerTlsMode::Off && config.broker.configured(PEER_TLS).is_none();
         let is_inherited =
             !matches!(AuthorizerClass::of(&config.broker), AuthorizerClass::Standard | AuthorizerClass::Off);
-        if is_restricted && is_unchosen && is_inherited && !is_local(&self.listener) {
+        if is_restricted && is_unchosen && is_inherited && !is_local(&self.sockets) {
             let text = "the cluster has ACLs on, but this configuration has none, and any machine that reaches the \
                 peer port could bypass them: start the broker with the security settings of the cluster, such as \
                 --secure or `cluster.key.file`, or with `peer.tls=off` behind a firewall";
@@ -41,8 +43,8 @@ impl PeerPort {
     }
 }
 
-fn is_local(listener: &TcpListener) -> bool {
-    listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback())
+fn is_local(sockets: &[TcpListener]) -> bool {
+    sockets.iter().all(|socket| socket.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback()))
 }
 
 /// Binds the peer port; `None` if it is turned off. `bound` holds the addresses of the client listeners. `registered`
@@ -59,7 +61,11 @@ pub(super) fn bind(
 ) -> Result<Option<PeerPort>, StartError> {
     let Some((own, ports)) = candidates(config, bound, registered) else { return Ok(None) };
     let host = own.host.clone();
-    let (listener, port) = first_free(own, &ports).map_err(|source| {
+    let twin = match config.peering.listener {
+        PeerListener::Default => config.twin_of(own),
+        _ => Twin::of_host(&own.host, false),
+    };
+    let (sockets, port) = first_free(own, twin, &ports).map_err(|source| {
         let address = PeerAddress { host: host.clone(), port: ports.last().copied().unwrap_or_default() };
         StartError::Bind { address: format!("{address} (--peer, `peer.listener`)"), source }
     })?;
@@ -69,14 +75,14 @@ pub(super) fn bind(
         None if host.is_empty() || own.is_wildcard() => PeerAddress { host: advertised_host(config, bound), port },
         None => PeerAddress { host, port },
     };
-    if !is_local(&listener)
+    if !is_local(&sockets)
         && let Some(warning) = exposure(&config.broker, config.peering.tls, config.has_secured_listener())?
     {
         tracing::warn!(%address, "{warning}");
     }
     let tls = PeerTls::new(config);
     tls.follow();
-    Ok(Some(PeerPort { listener, address, tls }))
+    Ok(Some(PeerPort { sockets, address, tls }))
 }
 
 /// Fails if [`bind`] would refuse to open the peer port to other machines. It binds nothing.
@@ -139,29 +145,14 @@ fn exposure(
 }
 
 /// Binds the first of `ports` that is free on the host of `own`.
-fn first_free(own: &ListenerAddress, ports: &[u16]) -> io::Result<(TcpListener, u16)> {
+fn first_free(own: &ListenerAddress, twin: Twin, ports: &[u16]) -> io::Result<(Vec<TcpListener>, u16)> {
     let mut addresses = own.resolve()?;
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for port in ports {
         addresses.iter_mut().for_each(|address| address.set_port(*port));
-        match bind_any(&addresses) {
-            Ok(listener) => return listener.local_addr().map(|local| (listener, local.port())),
+        match crate::net::bind::bind(&addresses, twin) {
+            Ok(sockets) => return sockets[0].local_addr().map(|local| (sockets, local.port())),
             Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-/// Binds the first of `addresses` that exists on this machine, and fails if that address is in use.
-///
-/// If it went on to the next address, two brokers could share one name and port. For example, one could have
-/// `localhost:9792` over IPv4 and the other over IPv6.
-fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
-    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host has no address");
-    for address in addresses {
-        match TcpListener::bind(address) {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => failure = error,
-            result => return result,
         }
     }
     Err(failure)

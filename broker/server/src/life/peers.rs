@@ -112,7 +112,7 @@ pub(crate) fn sockets(
     data_dir: &DataDir,
     port: Option<PeerPort>,
 ) -> Result<Option<PeerThreads>, StartError> {
-    let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peers.queues, port) else {
+    let (Some((queue, arrivals)), Some(PeerPort { sockets, address, tls })) = (&shared.peers.queues, port) else {
         return Ok(None);
     };
     let me = shared.me();
@@ -136,7 +136,7 @@ pub(crate) fn sockets(
         tls,
     };
     let parts = Parts {
-        listener,
+        sockets,
         members: shared.peers.members.clone(),
         inbound_connections,
         queue: Arc::clone(queue),

@@ -103,7 +103,9 @@ impl BoundBroker {
         let clock = Clock::start();
         let tokens = oauth::start(config)?;
         let locked = entering::lock(config)?;
-        let bind = |address: &ListenerAddress| Listener::bind(address.clone(), config.security_of(&address.name));
+        let bind = |address: &ListenerAddress| {
+            Listener::bind(address.clone(), config.twin_of(address), config.security_of(&address.name))
+        };
         let listeners = config.listeners.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { clock, tokens, locked, listeners })
     }

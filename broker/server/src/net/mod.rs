@@ -2,6 +2,7 @@
 
 pub(crate) mod accept_rate;
 pub mod address;
+pub mod bind;
 pub mod client_counts;
 pub(crate) mod frame;
 pub(crate) mod hang_up;

@@ -122,14 +122,28 @@ fn keys_are_read_as_issuers_write_them() {
 
 /// Returns a new key that has only a certificate, and a token of that key. Either may have a `kid`.
 pub(super) fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, String) {
+    issue_with(of_key, of_token, &json!({}))
+}
+
+fn issue_with(of_key: Option<&str>, of_token: Option<&str>, claims: &Value) -> (Value, String) {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let random = SystemRandom::new();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let der = key.serialize_der();
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
-    let signed = format!("{}.e30", encoded(&json!({"alg": "ES256", "kid": of_token})));
+    let signed = format!("{}.{}", encoded(&json!({"alg": "ES256", "kid": of_token})), encoded(claims));
     let signature = URL_SAFE_NO_PAD.encode(pair.sign(&random, signed.as_bytes()).unwrap());
     (json!({"kty": "EC", "kid": of_key, "x5c": [STANDARD.encode(certificate.der())]}), format!("{signed}.{signature}"))
+}
+
+#[test]
+fn the_client_is_the_audience_only_of_a_token_without_one() {
+    for (claims, expected) in
+        [(json!({"client_id": "app"}), "app"), (json!({"client_id": "app", "aud": "other"}), "other")]
+    {
+        let (key, token) = issue_with(None, None, &claims);
+        assert_eq!(verify(&token, &keys(&json!({"keys": [key]}))).unwrap().audiences, [expected]);
+    }
 }
 
 #[test]

@@ -70,6 +70,8 @@ impl<'a> Token<'a> {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let audiences = match &claims["aud"] {
             Value::Array(several) => several.iter().filter_map(text).collect(),
+            // The access tokens of Amazon Cognito name only the client.
+            Value::Null => text(&claims["client_id"]).into_iter().collect(),
             one => text(one).into_iter().collect(),
         };
         Ok(Claims {

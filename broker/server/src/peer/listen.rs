@@ -9,7 +9,7 @@ use std::time::Duration;
 use millrace_cluster::join::wire::is_discovery;
 use millrace_cluster::sessions::{LENGTH_LEN, PeerFrame, SessionsEvent, decode};
 use millrace_cluster::trust::Relay;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -18,6 +18,7 @@ use super::control::Io;
 use super::opened::OpenedConnection;
 use super::peer_acceptor::InboundConnection;
 use super::tls::advice::OTHER_BROKER;
+use crate::net::bind::Acceptor;
 
 /// The maximum number of accepted connections. New connections beyond this limit are closed.
 ///
@@ -28,7 +29,7 @@ const ACCEPTED_MAX: usize = 4_096;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections for as long as the thread runs.
-pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
+pub(super) async fn listen(io: Rc<Io>, mut listener: Acceptor) {
     let permits = Arc::new(Semaphore::new(ACCEPTED_MAX));
     loop {
         match listener.accept().await {

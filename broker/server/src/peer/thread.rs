@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use arc_swap::ArcSwap;
 use millrace_cluster::sessions::SocketEffect;
 use millrace_types::BrokerId;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
@@ -25,6 +26,7 @@ use super::listen::listen;
 use super::names::DnsCache;
 use super::peer_acceptor::{InboundConnection, PeerAcceptor};
 use crate::config::Members;
+use crate::net::bind::Acceptor;
 
 /// The maximum number of concurrent DNS lookups for brokers that are not in the cluster file. Each lookup needs a
 /// thread, which is started on demand.
@@ -32,8 +34,8 @@ const MAX_DNS_LOOKUPS: usize = 128;
 
 /// Everything needed to start the threads.
 pub(crate) struct Parts {
-    /// The socket that other brokers connect to.
-    pub(crate) listener: TcpListener,
+    /// The sockets that other brokers connect to.
+    pub(crate) sockets: Vec<TcpListener>,
     /// The brokers of the cluster file, if there is one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queue to the task that answers discovery requests and relayed requests.
@@ -54,6 +56,8 @@ pub(crate) struct Parts {
 pub(crate) struct PeerThreads {
     queue: Arc<SocketQueue>,
     threads: Vec<JoinHandle<()>>,
+    /// The runtime of each thread.
+    pub(crate) runtimes: Vec<Handle>,
 }
 
 impl PeerThreads {
@@ -62,7 +66,6 @@ impl PeerThreads {
     /// # Errors
     /// A thread cannot be spawned, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
-        parts.listener.set_nonblocking(true)?;
         let is_secured = parts.common.tls.mode().accepts_secured();
         let handshakes = if is_secured { Handshakes::start()? } else { Handshakes::default() };
         let queue = Arc::clone(&parts.queue);
@@ -81,7 +84,8 @@ impl PeerThreads {
         // time.
         let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + MAX_DNS_LOOKUPS;
         threads.push(spawn("peers".to_owned(), names, async move || control(parts, handshakes).await)?);
-        Ok(Self { queue, threads })
+        let (threads, runtimes) = threads.into_iter().unzip();
+        Ok(Self { queue, threads, runtimes })
     }
 
     /// Blocks until the threads have sent their queued frames, closed all connections and exited. The control thread
@@ -98,17 +102,32 @@ impl PeerThreads {
 }
 
 /// Runs `work` on a new thread with a runtime of its own.
-fn spawn(name: String, blocking: usize, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+fn spawn(
+    name: String,
+    blocking: usize,
+    work: impl AsyncFnOnce() + Send + 'static,
+) -> io::Result<(JoinHandle<()>, Handle)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(blocking).build()?;
-    crate::metrics::spawn(&name, move || {
+    let handle = runtime.handle().clone();
+    let thread = crate::metrics::spawn(&name, move || {
         LocalSet::new().block_on(&runtime, work());
         // Shut down without waiting for pending DNS lookups, which may take long.
         runtime.shutdown_background();
-    })
+    })?;
+    Ok((thread, handle))
+}
+
+/// Gossip has one socket. The wildcard of IPv6 serves both families.
+fn gossip_address(sockets: &[TcpListener]) -> io::Result<SocketAddr> {
+    let first = sockets[0].local_addr()?;
+    match sockets {
+        [_, twin] if first.ip().is_unspecified() => twin.local_addr(),
+        _ => Ok(first),
+    }
 }
 
 async fn control(parts: Parts, handshakes: Handshakes) {
-    let Parts { listener, members, inbound_connections, queue, common, cluster_id, broker, channels } = parts;
+    let Parts { sockets, members, inbound_connections, queue, common, cluster_id, broker, channels } = parts;
     let io = Rc::new(Io {
         members,
         inbound_connections,
@@ -122,12 +141,13 @@ async fn control(parts: Parts, handshakes: Handshakes) {
         broker,
         channels,
     });
-    let datagrams = Datagrams::bind(broker, listener.local_addr());
+    let datagrams = Datagrams::bind(broker, gossip_address(&sockets));
     let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
-    let listening = match tokio::net::TcpListener::from_std(listener) {
+    let listening = match Acceptor::new(&sockets) {
         Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
         Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
     };
+    drop(sockets);
     let dial_and_gossip = |batch: &mut Batch| {
         batch.effects.retain(|effect| {
             let &SocketEffect::Dial { broker, channel, attempt } = effect else { return true };

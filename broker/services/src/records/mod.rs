@@ -17,7 +17,6 @@ mod topic;
 mod writing;
 
 pub use conditional::unknown;
-pub(crate) use publish::RecordResult;
 pub use publish::{NewRecords, Produced, publish};
 pub use reading::jobs::JobRecord;
 pub use reading::jobs::job_records;

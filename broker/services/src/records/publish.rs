@@ -21,6 +21,7 @@ use super::writing::{Outcome, produce, total_failure};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::questions::to_json;
+use crate::record_result::RecordResult;
 use crate::schemas::SchemaChoice;
 
 /// The limits of the records of one request with a schema. Its defaults can make a small record large.
@@ -46,26 +47,6 @@ pub struct NewRecords {
 pub struct Produced {
     /// One for each record, in the order of the request.
     results: Vec<RecordResult>,
-}
-
-/// The outcome of one record.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-#[serde(untagged)]
-pub(crate) enum RecordResult {
-    /// The record is committed.
-    Written {
-        /// The partition index.
-        partition: i32,
-        /// The record's offset.
-        offset: i64,
-    },
-    /// The record is refused, or its outcome is unknown.
-    Failed {
-        /// Kafka's name of the error.
-        error: String,
-        /// A description for people.
-        message: String,
-    },
 }
 
 /// Produces [`NewRecords`], and returns the JSON of [`Produced`]. It is an error if no record is written.

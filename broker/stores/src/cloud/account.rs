@@ -24,6 +24,8 @@ use crate::web::StoreHttpClient;
 /// The file in the home directory that the library prefers to the metadata service of GCS.
 const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
 
+const CONTAINER_TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+
 /// A source of credentials, with its input.
 #[derive(Clone, Copy)]
 pub(crate) enum Identity<'a> {
@@ -82,7 +84,11 @@ impl Account {
     }
 
     pub(crate) fn open(&self, identity: Identity<'_>) -> OpenResult {
-        let transport = Transport { web: Arc::clone(&self.web), named_region: Arc::default() };
+        let transport = Transport {
+            web: Arc::clone(&self.web),
+            named_region: Arc::default(),
+            container: container_token(identity),
+        };
         let once = RetryConfig { max_retries: 0, ..Default::default() };
         let timeout = self.web.timeout;
         match &self.provider {
@@ -157,7 +163,11 @@ impl Account {
             ],
             Identity::Instance(environment) => {
                 let pod = environment("AWS_CONTAINER_CREDENTIALS_FULL_URI");
-                let token = pod.as_ref().map(|_| variable(environment, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
+                // The transport sends a token from a variable, but the library still wants a file.
+                let token = match container_token(identity) {
+                    Some(_) => Some(Ok("/dev/null".to_owned())),
+                    None => pod.as_ref().map(|_| variable(environment, CONTAINER_TOKEN_FILE)),
+                };
                 vec![
                     (S3Key::ContainerCredentialsFullUri, pod),
                     (S3Key::ContainerAuthorizationTokenFile, token.transpose()?),
@@ -220,6 +230,17 @@ impl Account {
         let builder = MicrosoftAzureBuilder::new().with_container_name(&self.bucket).with_credential_type(kind);
         Ok(given(keys).fold(builder, |builder, (key, value)| builder.with_config(key, value)))
     }
+}
+
+/// Returns the address of a container's credentials with their token, if that is in a variable and in no file.
+fn container_token(identity: Identity<'_>) -> Option<(ureq::http::Uri, ureq::http::HeaderValue)> {
+    let Identity::Instance(environment) = identity else { return None };
+    if environment(CONTAINER_TOKEN_FILE).is_some() {
+        return None;
+    }
+    let mut token: ureq::http::HeaderValue = environment("AWS_CONTAINER_AUTHORIZATION_TOKEN")?.trim().parse().ok()?;
+    token.set_sensitive(true);
+    Some((environment("AWS_CONTAINER_CREDENTIALS_FULL_URI")?.parse().ok()?, token))
 }
 
 fn built<C>(client: object_store::Result<C>) -> Result<C, OpenError> {

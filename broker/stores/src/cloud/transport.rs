@@ -13,7 +13,8 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use parking_lot::Mutex;
-use ureq::http::{Method, Request, Response, StatusCode};
+use ureq::http::header::AUTHORIZATION;
+use ureq::http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 
 use crate::store::{not_found, refused, unavailable};
 use crate::web::{StoreHttpClient, summary};
@@ -23,6 +24,8 @@ pub(super) struct Transport {
     pub(super) web: Arc<StoreHttpClient>,
     /// The region that the service has last named as the bucket's.
     pub(super) named_region: Arc<Mutex<Option<String>>>,
+    /// The address of a container's credentials, and its token. The library takes that only from a file.
+    pub(super) container: Option<(Uri, HeaderValue)>,
 }
 
 /// The error for a range that begins at or after the end of the object.
@@ -39,7 +42,10 @@ impl HttpConnector for Transport {
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (head, mut body) = request.into_parts();
+        let (mut head, mut body) = request.into_parts();
+        if let Some((_, token)) = self.container.as_ref().filter(|(address, _)| *address == head.uri) {
+            head.headers.insert(AUTHORIZATION, token.clone());
+        }
         let mut parts = Vec::new();
         while let Some(frame) = body.frame().await {
             parts.extend(frame?.into_data());

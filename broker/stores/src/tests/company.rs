@@ -12,6 +12,7 @@ use super::{get, put};
 use crate::cloud::{Account, Identity};
 use crate::http_client::Protection;
 use crate::open::open_in;
+use crate::options::Credentials;
 use crate::web::StoreHttpClient;
 use crate::{S3Options, StoreOptions};
 
@@ -34,6 +35,31 @@ fn a_put_has_a_checksum_and_the_headers_of_its_encryption() {
     let sealed = sent(KEYS, &[], |options| StoreOptions { s3: s3.clone(), ..options });
     assert!(sealed.contains("x-amz-server-side-encryption: aws:kms\r\n") && !sealed.contains("checksum"), "{sealed}");
     assert!(sealed.contains("x-amz-server-side-encryption-aws-kms-key-id: alias/logs\r\n"), "{sealed}");
+}
+
+#[test]
+fn a_key_comes_from_the_file_and_else_from_the_variables() {
+    let variables = [("AWS_ACCESS_KEY_ID", "own"), ("AWS_SECRET_ACCESS_KEY", "s\n"), ("AWS_SESSION_TOKEN", "t=")];
+    let without_file = |options| StoreOptions { credentials: Credentials::Static(None), ..options };
+    assert!(sent(KEYS, &variables, |options| options).contains("credential=first/"));
+    let request = sent(KEYS, &variables, without_file);
+    assert!(request.contains("credential=own/") && request.contains("x-amz-security-token: t=\r\n"), "{request}");
+    let (_file, options) = options("s3://bucket", &Mock::new([]), KEYS);
+    let half = |name: &str| (name == "AWS_ACCESS_KEY_ID").then(|| "own".to_owned());
+    assert!(open_in(&without_file(options), &half).err().unwrap().to_string().contains("AWS_SECRET_ACCESS_KEY"));
+}
+
+#[test]
+fn a_containers_token_comes_from_its_variable() {
+    let key = r#"{"AccessKeyId": "lent", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}"#;
+    let lender = Mock::new([response(200, key)]);
+    let address = format!("{}/key", options("s3://bucket", &lender, KEYS).1.endpoint.unwrap());
+    let variables = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*address), ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "mine")];
+    // Should the container's variables be missed, the library must still find only the mock.
+    let variables = [&variables[..], &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &*address)]].concat();
+    let request = sent(KEYS, &variables, |options| StoreOptions { credentials: Credentials::Instance, ..options });
+    assert!(request.contains("credential=lent/") && !request.contains("mine"), "{request}");
+    assert!(lender.requests()[0].to_lowercase().contains("authorization: mine\r\n"));
 }
 
 #[test]

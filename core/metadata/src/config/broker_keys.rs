@@ -205,7 +205,7 @@ keys! {
         "The protocol of each listener name, as NAME:PROTOCOL: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener that is named after a protocol needs no entry.")
         .decided_at_start();
     LISTENERS: Vec<String> = key("listeners", Kind::List("PLAINTEXT://127.0.0.1:9092", Valid::Any),
-        "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since it has no authentication.")
+        "The addresses on which the broker listens, as NAME://host:port. An empty host or 0.0.0.0 selects all interfaces of IPv4 and IPv6, and port 0 any free port. The default and localhost take both loopback addresses. The default accepts connections from this machine only, since it has no authentication.")
         .decided_at_start();
     LOG_CLEANER_BACKOFF_MS: i64 = dynamic("log.cleaner.backoff.ms", long(0, 15_000),
         "Interval at which each compacted log checks whether a pass is due.").unit(Unit::Millis);

@@ -73,7 +73,7 @@ keys! {
         "The difference between the clocks of the broker and of a token's issuer that is tolerated.")
         .unit(Unit::Seconds);
     SASL_OAUTHBEARER_EXPECTED_AUDIENCE: Vec<String> = list("sasl.oauthbearer.expected.audience", "",
-        "A token must have one of these audiences. OAUTHBEARER needs this key.");
+        "A token must have one of these audiences. Without an audience, as from Amazon Cognito, its client_id must be one. OAUTHBEARER needs this key.");
     SASL_OAUTHBEARER_EXPECTED_ISSUER: Option<String> = text("sasl.oauthbearer.expected.issuer",
         "The issuer that a token must have. OAUTHBEARER needs this key.");
     SASL_OAUTHBEARER_GROUPS_CLAIM_NAME: String = key("sasl.oauthbearer.groups.claim.name",

@@ -13,7 +13,7 @@ keys! {
 
     REMOTE_CREDENTIALS: String = key("remote.credentials",
         Kind::Text(Some("static"), Valid::OneOf(&["static", "web-identity", "instance"])),
-        "The only source of the store's credentials: 'remote.credentials.file', the token file that the environment names, or the metadata service of the machine or container.");
+        "The only source of the store's credentials: 'remote.credentials.file' or else the provider's variables, the token file that the environment names, or the metadata service of the machine or container.");
     REMOTE_CREDENTIALS_FILE: Option<String> = key("remote.credentials.file", TEXT,
         "The file with static credentials; a change needs no restart. It has lines of name=value. S3: aws_access_key_id, aws_secret_access_key and optionally aws_session_token. Azure: account_key or sas_token. HDFS: delegation, if a token is needed. For GCS it is the JSON key of a service account.")
         .sensitive();

@@ -9,9 +9,9 @@ use millrace_types::{ErrorCode, TopicId};
 use uuid::Uuid;
 
 use super::access::Resource;
-use super::{Api, Context, Step, config_resource, offset_commit};
+use super::{Api, Context, Step, config_resource, partitions_of};
 use crate::connection_state::ConnectionState;
-use crate::fetch_session::TopicKey;
+use crate::fault::{PARTITION_APIS, Part};
 use crate::front_state::FrontState;
 use crate::wire::{self, WireError};
 
@@ -20,7 +20,17 @@ impl Context<'_> {
     #[inline]
     pub(super) fn injected(&self, resource: Resource<'_>) -> Result<(), ErrorCode> {
         let Some(error) = &self.connection.injected else { return Ok(()) };
-        error.check(if let Resource::Topic(name) = resource { Some(name) } else { None })
+        error.check(match resource {
+            Resource::Topic(name) => Part::Topic(name),
+            Resource::Group(id) => Part::Group(id),
+            Resource::Cluster | Resource::TransactionalId(_) => Part::Other,
+        })
+    }
+
+    /// The same for one partition of a topic that has passed.
+    #[inline]
+    pub(super) fn injected_in(&self, topic: &str, partition: i32) -> Result<(), ErrorCode> {
+        self.connection.injected.as_ref().map_or(Ok(()), |error| error.check(Part::Partition(topic, partition)))
     }
 }
 
@@ -63,19 +73,8 @@ pub(crate) fn topics_of(
     let name = |name: &str, id: Uuid| image.topic_by_public_id(TopicId(id)).map_or(name, |one| &*one.name).to_owned();
     let either = |text: Option<&m::TopicName>, id: Uuid| name(text.map_or("", |text| text.as_str()), id);
     Ok(match key {
-        ApiKey::Produce => {
-            let request: m::ProduceRequest = wire::decode(body, version)?;
-            request.topic_data.iter().map(|one| name(&one.name, one.topic_id)).collect()
-        }
-        ApiKey::Fetch => {
-            let request: m::FetchRequest = wire::decode(body, version)?;
-            let session = if request.session_epoch > 0 { shared.fetch_sessions.get(request.session_id) } else { None };
-            let kept = session.map(|session| session.lock().topics()).unwrap_or_default();
-            let kept = kept.into_iter().map(|topic| match topic {
-                TopicKey::Name(text) => text.to_string(),
-                TopicKey::Id(id) => name("", id),
-            });
-            request.topics.iter().map(|one| name(&one.topic, one.topic_id)).chain(kept).collect()
+        _ if PARTITION_APIS.contains(&key) => {
+            partitions_of(shared, key, version, body)?.into_iter().map(|(topic, _)| topic).collect()
         }
         ApiKey::Metadata => match wire::decode::<m::MetadataRequest>(body, version)?.topics {
             Some(topics) if version > 0 || !topics.is_empty() => {
@@ -83,9 +82,6 @@ pub(crate) fn topics_of(
             }
             _ => all(),
         },
-        ApiKey::OffsetCommit => {
-            offset_commit::decode(body, version)?.0.topics.iter().map(|one| name(&one.name, one.topic_id)).collect()
-        }
         ApiKey::OffsetFetch => {
             let request: m::OffsetFetchRequest = wire::decode(body, version)?;
             if request.topics.is_none() || request.groups.iter().any(|group| group.topics.is_none()) {
@@ -144,7 +140,6 @@ fn named_topics(key: ApiKey, version: i16, body: Bytes) -> Result<Vec<String>, W
         ApiKey::IncrementalAlterConfigs => {
             names!(IncrementalAlterConfigsRequest, resources, resource_name, resource_type)
         }
-        ApiKey::ListOffsets => names!(ListOffsetsRequest, topics, name),
         ApiKey::OffsetDelete => names!(OffsetDeleteRequest, topics, name),
         ApiKey::OffsetForLeaderEpoch => names!(OffsetForLeaderEpochRequest, topics, topic),
         _ => Vec::new(),

@@ -165,7 +165,7 @@ impl PendingListOffsets {
             for (at, wanted) in topic.partitions.iter().enumerate() {
                 if !is_allowed {
                     refused.push(((index, at), ErrorCode::TopicAuthorizationFailed));
-                } else if let Err(error) = cx.injected(Resource::Topic(&topic.name)) {
+                } else if let Err(error) = cx.injected_in(&topic.name, wanted.partition_index) {
                     refused.push(((index, at), error));
                 } else if twice.contains(&(&topic.name[..], wanted.partition_index)) {
                     refused.push(((index, at), ErrorCode::InvalidRequest));

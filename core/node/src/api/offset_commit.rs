@@ -42,7 +42,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let may_commit = cx.require(Operation::Read, Resource::Group(&request.group_id));
     for topic in request.topics {
         let known = may_commit.and_then(|()| known_topic(cx, &image, &topic));
-        topics.extend(pending.add(known, topic, &mut timestamps));
+        topics.extend(pending.add(cx, known, topic, &mut timestamps));
     }
     if topics.is_empty() {
         return Ok(Step::Reply(oldest::encode(&pending.response, cx.version)?));
@@ -88,6 +88,7 @@ impl Pending {
     /// `timestamps` yields one commit timestamp per partition in version 1, and is empty in later versions.
     fn add(
         &mut self,
+        cx: &Context<'_>,
         known: Result<&Topic, ErrorCode>,
         topic: OffsetCommitRequestTopic,
         timestamps: &mut impl Iterator<Item = Timestamp>,
@@ -98,6 +99,7 @@ impl Pending {
         for (at, offset) in topic.partitions.into_iter().enumerate() {
             let partition = offset.partition_index;
             let commit_timestamp = timestamps.next().filter(|at| *at >= 0);
+            let known = known.and_then(|known| cx.injected_in(&known.name, partition).map(|()| known));
             let exists = known.is_ok_and(|known| known.assignment(partition).is_some());
             let error =
                 if exists { ErrorCode::None } else { known.err().unwrap_or(ErrorCode::UnknownTopicOrPartition) };

@@ -19,7 +19,7 @@ use millrace_types::acl::Operation;
 use super::access::{Permissions, Resource};
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, lookup};
-use crate::fault::InjectedError;
+use crate::fault::{InjectedError, Part};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `OffsetFetch`.
@@ -176,7 +176,7 @@ impl Filter {
         let GroupResponse::Fetch(mut fetched) = answer? else { return Err(ErrorCode::UnknownServerError) };
         fetched.topics.retain_mut(|topic| {
             let is_visible = self.rights.sees_topic(&topic.name);
-            let injected = self.injected.as_ref().and_then(|error| error.check(Some(&*topic.name)).err());
+            let injected = self.injected.as_ref().and_then(|error| error.check(Part::Topic(&topic.name)).err());
             let error = if is_visible { injected } else { Some(ErrorCode::TopicAuthorizationFailed) };
             let Some(error) = error else { return true };
             for offset in &mut topic.partitions {

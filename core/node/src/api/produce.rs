@@ -149,10 +149,11 @@ fn submit(
     let batch_id = data.records.as_ref().and_then(|records| BatchId::of(topic_hash, data.index, records));
     let is_pipelined = batch_id.is_some_and(|id| cx.connection.last_batches.receive(id));
     let receipt = Receipt { entry: produce.add_partition(data.index), batch_id };
-    let target = match target {
-        Ok(target) => target,
-        Err(error) => return produce.refuse_topic(cx, receipt, error),
-    };
+    let target =
+        match target.and_then(|target| cx.injected_in(&target.policy.topic().name, data.index).map(|()| target)) {
+            Ok(target) => target,
+            Err(error) => return produce.refuse_topic(cx, receipt, error),
+        };
     let partition = TopicPartition::new(target.policy.topic().id, data.index);
     let size = data.records.as_ref().map_or(0, Bytes::len);
     match accept(cx, &target, data) {

@@ -150,9 +150,8 @@ impl FetchSession {
         }
     }
 
-    /// Returns the topic of each partition.
-    pub(crate) fn topics(&self) -> Vec<TopicKey> {
-        self.slots.values().map(|slot| slot.key.topic.clone()).collect()
+    pub(crate) fn partitions(&self) -> Vec<PartitionKey> {
+        self.slots.values().map(|slot| slot.key.clone()).collect()
     }
 
     pub(crate) fn set_all_pending(&mut self) {

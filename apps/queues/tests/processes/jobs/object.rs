@@ -83,6 +83,15 @@ fn workers_await_a_deleted_topic_and_its_successor_is_guarded_without_them() {
 }
 
 #[test]
+fn the_topic_of_a_queue_with_delays_is_deleted_only_after_the_queue() {
+    let (_directory, _broker, shell) = start();
+    shell.run("queue create jobs --delayed", 0);
+    assert!(shell.run("topic delete jobs", 5).contains("would run at once"));
+    shell.run("queue delete jobs", 0);
+    shell.run("topic delete jobs", 0);
+}
+
+#[test]
 fn a_deleted_topic_is_reported_although_another_remains() {
     let (_directory, _broker, shell) = start();
     shell.run("queue create jobs --topic old --partitions 1", 0);

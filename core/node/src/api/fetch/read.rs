@@ -65,7 +65,7 @@ pub(super) fn read(
         TopicKey::Name(name) => cx.topic_for(Operation::Read, image, name),
         TopicKey::Id(id) => cx.topic_by_id_for(Operation::Read, image, *id),
     };
-    let topic = match topic {
+    let topic = match topic.and_then(|topic| cx.injected_in(&topic.name, target.key.partition).map(|()| topic)) {
         Ok(topic) => topic,
         Err(error) => return Reading::refused(None, error),
     };

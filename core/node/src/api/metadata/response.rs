@@ -26,6 +26,7 @@ use crate::api::answer::{LARGE_RESPONSE_ITEMS, Source};
 use crate::api::referral;
 use crate::api::{Context, Step, authorized, lookup};
 use crate::connection_state::Library;
+use crate::fault::Part;
 use crate::wire::WireError;
 
 /// From this version on, `LISTENER_NOT_FOUND` is returned if the leader has no endpoint on the client's listener.
@@ -220,7 +221,7 @@ fn response(
 ) -> MetadataResponse {
     if let Some(injected) = &cx.connection.injected {
         for topic in &mut topics {
-            if let Err(error) = injected.check(topic.name.as_ref().map(|name| name.as_str())) {
+            if let Err(error) = injected.check(topic.name.as_ref().map_or(Part::Other, |name| Part::Topic(name))) {
                 topic.error_code = error.code();
                 topic.partitions = Vec::new();
             }

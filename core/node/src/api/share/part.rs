@@ -96,6 +96,14 @@ impl Part {
         }
     }
 
+    /// Releases the acknowledged records instead, and reports that their locks had ended. A test asks for this.
+    pub(super) fn lose_locks(&mut self) {
+        for acknowledgement in &mut self.pending {
+            acknowledgement.ack = AckType::Release;
+            self.acknowledged = ErrorCode::InvalidRecordState;
+        }
+    }
+
     /// Whether the client may read the topic. If not, records the error for the rest of the request. The permission is
     /// checked before each read, so a waiting fetch gets no records that were written after it was revoked.
     pub(super) fn is_permitted(&mut self, cx: &mut Context<'_>, image: &Image) -> bool {
@@ -157,7 +165,7 @@ impl Part {
     /// Ends the acknowledgements that have no answer yet with `error`.
     pub(super) fn fail_pending(&mut self, error: ErrorCode) {
         self.unanswered = None;
-        if !std::mem::take(&mut self.pending).is_empty() {
+        if !std::mem::take(&mut self.pending).is_empty() && self.acknowledged != ErrorCode::InvalidRecordState {
             self.acknowledged = error;
         }
     }

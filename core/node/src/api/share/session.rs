@@ -24,9 +24,10 @@ use millrace_types::{ErrorCode, Offset, TopicPartition};
 use super::check_supported;
 use super::part::Part;
 use crate::api::access::Resource;
-use crate::api::{Context, Outbox, groups};
+use crate::api::{Context, Outbox, groups, lookup};
 use crate::call::Call;
 use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
+use crate::fault;
 use crate::front_state::FrontState;
 use crate::policy::GroupPolicy;
 
@@ -62,6 +63,8 @@ pub(super) struct Opened {
 
 /// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
 pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
+    // The checks of permissions must not refuse such a request, since its records have to be released.
+    let lost_locks = cx.connection.injected.take_if(|error| error.code == ErrorCode::InvalidRecordState);
     let key = permitted(cx, request.group, request.member)?;
     let closes = request.epoch == CLOSE_EPOCH;
     let image = cx.image();
@@ -72,9 +75,16 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     for (partition, batches) in request.named {
         named.entry(partition).or_default().extend(batches);
     }
+    let group = key.0.clone();
     let part = |(at, batches): (_, Vec<_>)| {
         let mut part = Part::named(at, &batches, request.renews);
         part.relays = has_long_locks;
+        if let Some(error) = &lost_locks
+            && let Ok(topic) = lookup::topic_by_id(&image, part.partition.topic.0)
+            && [fault::Part::Topic(&topic.name), fault::Part::Group(&group)].iter().any(|it| error.check(*it).is_err())
+        {
+            part.lose_locks();
+        }
         (at, part)
     };
     let sessions = &mut cx.connection.share_sessions;

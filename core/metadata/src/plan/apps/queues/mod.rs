@@ -6,20 +6,45 @@ pub mod stakes;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use millrace_types::ErrorCode;
+
 use crate::config::{
     QUEUE_GUARD_ENABLE, QUEUE_NAMES, SHARE_TOPICS, TopicSettings, derived, escape_queue_name, protects_jobs,
 };
 use crate::image::Image;
 use crate::membership::Feature;
-use crate::outcome::Outcome;
+use crate::outcome::{ItemError, Outcome};
 use crate::plan::edit::{Configs, invalid};
 use crate::plan::kinds::Request;
 use crate::plan::topic_config;
 use crate::topic::Topic;
 
-/// Compaction would also drop the jobs to come. The requests that harm only present ones are in [`stakes`].
+/// Refuses the requests that would also harm the jobs to come. Those that harm only present ones are in [`stakes`].
 pub(in crate::plan) fn check_request(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    let Request::Configure(overrides) = request else { return Ok(()) };
+    match request {
+        Request::Configure(overrides) => check_compaction(image, topic, overrides),
+        Request::Delete if topic.settings.is_scheduled && !topic.is_mirror() => check_deletion(image, topic),
+        _ => Ok(()),
+    }
+}
+
+/// The delays are a setting of the topic, so they would end with it.
+fn check_deletion(image: &Image, topic: &Topic) -> Outcome<()> {
+    match topic.settings.queues.iter().find(|id| image.is_queue(id)) {
+        Some(queue) if stakes::is_guarded(image, &topic.overrides) => Err(ItemError::new(
+            ErrorCode::PolicyViolation,
+            format!(
+                "Topic '{}' holds the delayed jobs of queue '{queue}'. A producer would create it again without \
+                 delays, and its jobs would run at once. Purge the queue, or delete it first. To force the deletion, \
+                 set {QUEUE_GUARD_ENABLE}=false.",
+                topic.name
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_compaction(image: &Image, topic: &Topic, overrides: &Configs) -> Outcome<()> {
     let new = TopicSettings::resolve(overrides, &image.layers());
     let has_jobs = new.queues.iter().any(|id| image.is_queue(id));
     if has_jobs && new.compact && !topic.settings.compact && stakes::is_guarded(image, overrides) {

@@ -1,17 +1,16 @@
 //! The brokers of `millrace dev`: embedded brokers with one list of faults, and a control port.
-//!
-//! A broker can finish its start only when a majority of the brokers runs. A `start` request normally returns when its
-//! broker serves clients. If you have stopped all three brokers, the first `start` request returns at once instead, and
-//! its broker finishes starting when you start a second one.
+
+mod layout;
+mod switchboard;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use actix_rt::System;
 use millrace_cli::dev::ClusterArgs;
-use millrace_http::control::{self, Switch};
+use millrace_http::control;
 use millrace_metadata::config::{self as keys, Difference, Fidelity};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, CreateTopics, ItemError, NewTopic};
 use millrace_node::fault::Faults;
@@ -23,6 +22,8 @@ use millrace_server::{descriptors, logging};
 use millrace_types::TopicPartition;
 use serde_json::{Value, json};
 
+use self::layout::Place;
+use self::switchboard::Switchboard;
 use crate::embedded::Broker;
 use crate::ports::{ANY_PORT, ReservedPorts};
 
@@ -35,13 +36,15 @@ const READY_INTERVAL: Duration = Duration::from_millis(2);
 /// # Errors
 /// When a setting or a topic is invalid, or a broker cannot start.
 pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> {
+    millrace_storage::platform::make_temporary();
+    let places = layout::places(args.brokers, &args.set)?;
     let faults = Faults::default();
     let chosen: Vec<&str> = args.set.iter().map(|(key, _)| key.as_str()).collect();
     let fidelity = Fidelity::of_dev(args.strict, &chosen);
     let mut ports = ReservedPorts::default();
     let peer = if args.brokers == 1 { "off" } else { ANY_PORT };
     let peers = (0..args.brokers).map(|_| ports.fill(peer)).collect::<Result<Vec<_>, _>>()?;
-    let prepared = (0..peers.len()).map(|at| prepare(args, directory, at, &peers, &faults, &fidelity));
+    let prepared = (0..peers.len()).map(|at| prepare(&places[at], directory, at, &peers, &faults, &fidelity));
     let brokers = prepared.collect::<Result<Vec<_>, _>>()?;
     logging::start(&brokers[0].config.broker, &brokers[0].config.notices)?;
     logging::abort_on_panic();
@@ -50,29 +53,30 @@ pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> 
     let states: Vec<_> = brokers.iter().filter_map(Broker::state).collect();
     System::new().block_on(create_topics(&states, &args.topics, &fidelity))?;
 
+    let ids: Vec<i32> = places.iter().map(|place| place.id).collect();
     let listed =
-        |(id, broker): (u8, &Broker)| json!({"id": id, "kafka": broker.bootstrap(), "admin": broker.admin_url()});
+        |(id, broker): (&i32, &Broker)| json!({"id": id, "kafka": broker.bootstrap(), "admin": broker.admin_url()});
     let mut addresses = json!({
         "bootstrap": brokers.iter().map(Broker::bootstrap).collect::<Vec<_>>().join(","),
         "admin": brokers[0].admin_url(),
         "registry": brokers[0].registry_url(),
-        "brokers": (1..=args.brokers).zip(&brokers).map(listed).collect::<Vec<_>>(),
+        "brokers": ids.iter().zip(&brokers).map(listed).collect::<Vec<_>>(),
     });
-    let (url, server) = control::start(faults, switches(brokers))?;
+    let (url, server) = control::start(faults, Arc::new(Switchboard::new(ids, brokers)))?;
     addresses["control"] = url.into();
     std::mem::forget((server, ports));
     Ok(addresses)
 }
 
 fn prepare(
-    args: &ClusterArgs,
+    place: &Place,
     directory: &Path,
     at: usize,
     peers: &[String],
     faults: &Faults,
     fidelity: &Fidelity,
 ) -> Result<Broker, StartError> {
-    let id = (at + 1).to_string();
+    let id = place.id.to_string();
     let defaults = fidelity.dev_defaults(peers.len());
     let data = directory.join(&id).display().to_string();
     let seeds = peers.join(",");
@@ -85,11 +89,16 @@ fn prepare(
         // Test runners start about one cluster for each CPU.
         (keys::NUM_NETWORK_THREADS.name, "2"),
         (keys::STORAGE_FLUSH_THREADS.name, "4"),
+        // The journal only saves flushes.
+        (keys::STORAGE_JOURNAL_MAX_BYTES.name, "0"),
     ];
     config.extend((peers.len() > 1).then_some((keys::CLUSTER_JOIN.name, seeds.as_str())));
     config.extend(defaults.iter().map(|(key, value)| (*key, value.as_str())));
-    config.extend(args.set.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    config.extend(place.settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     let mut broker = Broker::prepare(&config, faults.clone())?;
+    if place.settings.iter().all(|(key, _)| !key.eq_ignore_ascii_case(keys::SCHEMA_REGISTRY_LISTENER.name)) {
+        broker.config.default_hosts.insert(keys::SCHEMA_REGISTRY_LISTENER.name);
+    }
     broker.config.broker = broker.config.broker.clone().with_fidelity(fidelity.clone());
     Ok(broker)
 }
@@ -163,34 +172,4 @@ async fn until(
     };
     let late = format!("a broker has waited {READY_TIMEOUT:?} for {what}; --set log.level=info shows its steps");
     tokio::time::timeout(READY_TIMEOUT, everywhere).await.map_err(|_| StartError::Contradiction(late))
-}
-
-fn switches(brokers: Vec<Broker>) -> Vec<Switch> {
-    let count = brokers.len();
-    let all = Arc::new(Mutex::new(brokers.into_iter().map(|broker| (broker, true)).collect::<Vec<_>>()));
-    let one = |at: usize| -> Switch {
-        let all = Arc::clone(&all);
-        Box::new(move |runs| switch(all.lock().unwrap_or_else(PoisonError::into_inner).as_mut_slice(), at, runs))
-    };
-    (0..count).map(one).collect()
-}
-
-/// Starts or stops one of the `brokers`, each of which comes with whether it should run.
-fn switch(brokers: &mut [(Broker, bool)], at: usize, runs: bool) -> Result<(), StartError> {
-    brokers[at].1 = runs;
-    if !runs {
-        brokers[at].0.stop();
-        return Ok(());
-    }
-    // A start waits for a majority, so its caller could never ask for the second broker.
-    if brokers.iter().filter(|(_, runs)| *runs).count() <= brokers.len() / 2 {
-        return Ok(());
-    }
-    std::thread::scope(|scope| {
-        let mut starts = Vec::new();
-        for (broker, _) in brokers.iter_mut().filter(|(_, runs)| *runs) {
-            starts.push(scope.spawn(move || broker.start_again()));
-        }
-        starts.into_iter().try_for_each(|start| start.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-    })
 }

@@ -7,13 +7,20 @@
 //! the topic or each partition. Some responses have no such field. A Produce with `acks=0` has no response,
 //! DescribeLogDirs before version 3 returns an empty list, and a Metadata request without topics gets no error.
 
+mod aftermath;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 pub use kafka_protocol::messages::ApiKey;
 pub use millrace_types::ErrorCode;
 use parking_lot::Mutex;
 use thiserror::Error;
+
+pub use self::aftermath::{Aftermath, Cause, Sender};
 
 /// The most faults in a list. Each request is compared with all of them.
 const FAULTS_MAX: usize = 1_000;
@@ -44,10 +51,46 @@ pub(crate) const TOPIC_APIS: [ApiKey; 21] = [
     ApiKey::ShareAcknowledge,
 ];
 
+/// The APIs whose requests can be selected by a partition.
+pub(crate) const PARTITION_APIS: [ApiKey; 4] =
+    [ApiKey::Produce, ApiKey::Fetch, ApiKey::ListOffsets, ApiKey::OffsetCommit];
+
+/// The APIs whose requests can be selected by a group.
+pub(crate) const GROUP_APIS: [ApiKey; 17] = [
+    ApiKey::FindCoordinator,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::Heartbeat,
+    ApiKey::LeaveGroup,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::OffsetDelete,
+    ApiKey::DescribeGroups,
+    ApiKey::DeleteGroups,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+];
+
+/// The APIs whose requests can be selected by a transactional id.
+pub(crate) const TRANSACTION_APIS: [ApiKey; 7] = [
+    ApiKey::FindCoordinator,
+    ApiKey::InitProducerId,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::Produce,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::EndTxn,
+];
+
 /// The effect of a fault on a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// The broker refuses the request, or the part for the fault's topic, with this code.
+    /// The request, or its part that the fault selects, gets this code. It leaves the [`Aftermath`] of the real error.
     Error(ErrorCode),
     /// The request begins this much later. Later requests of its connection wait behind it.
     Delay(Duration),
@@ -82,6 +125,17 @@ impl Fault {
     }
 }
 
+/// Further conditions of a [`Fault`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// A partition of the fault's topic.
+    pub partition: Option<i32>,
+    /// The id of a group in the request.
+    pub group: Option<String>,
+    /// The transactional id of the request.
+    pub transactional_id: Option<String>,
+}
+
 /// A fault in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultStatus {
@@ -89,6 +143,8 @@ pub struct FaultStatus {
     pub id: u64,
     /// The fault as it was added.
     pub fault: Fault,
+    /// Its further conditions.
+    pub selection: Selection,
     /// The number of requests that it has hit.
     pub hits: u64,
 }
@@ -107,6 +163,12 @@ pub enum FaultError {
     /// The fault has a topic, and would never hit.
     #[error("{0:?} cannot be selected by topic: leave the topic out, or use one of {all:?}", all = TOPIC_APIS)]
     NoTopics(ApiKey),
+    /// The fault has a partition, a group or a transactional id, and would never hit.
+    #[error("{0:?} cannot be selected by {1}: leave that out, or use one of {2:?}")]
+    NotSelectable(ApiKey, &'static str, &'static [ApiKey]),
+    /// The fault has a partition, but no topic.
+    #[error("a partition needs its topic, and a number from 0 on")]
+    PartitionAlone,
     /// The API belongs to a login, and would never be hit.
     #[error("faults never hit a SASL login: use a wrong password, or a fault for Metadata")]
     Login,
@@ -129,6 +191,8 @@ pub struct Faults(Arc<Mutex<List>>);
 struct List {
     faults: Vec<FaultStatus>,
     last_id: u64,
+    /// For each broker that brings causes about: those that wait, at most one for each connection, and its task.
+    causes: BTreeMap<i32, (VecDeque<Cause>, Waker)>,
 }
 
 impl Faults {
@@ -137,6 +201,27 @@ impl Faults {
     /// # Errors
     /// See [`FaultError`].
     pub fn add(&self, fault: Fault) -> Result<FaultStatus, FaultError> {
+        self.add_selected(fault, Selection::default())
+    }
+
+    /// Like [`Self::add`], with further conditions.
+    ///
+    /// # Errors
+    /// See [`FaultError`].
+    pub fn add_selected(&self, fault: Fault, selection: Selection) -> Result<FaultStatus, FaultError> {
+        if selection.partition.is_some_and(|number| number < 0 || fault.topic.is_none()) {
+            return Err(FaultError::PartitionAlone);
+        }
+        let conditions: [(bool, &str, &[ApiKey]); 3] = [
+            (selection.partition.is_some(), "partition", &PARTITION_APIS),
+            (selection.group.is_some(), "group", &GROUP_APIS),
+            (selection.transactional_id.is_some(), "transactional id", &TRANSACTION_APIS),
+        ];
+        for (is_set, name, apis) in conditions {
+            if is_set && let Some(api) = fault.api.filter(|api| !apis.contains(api)) {
+                return Err(FaultError::NotSelectable(api, name, apis));
+            }
+        }
         match (fault.action, fault.api) {
             (Action::Error(ErrorCode::None), _) => return Err(FaultError::NoError),
             (Action::Delay(delay), _) if delay > DELAY_MAX => return Err(FaultError::LongDelay),
@@ -152,7 +237,7 @@ impl Faults {
             list.faults.remove(used_up);
         }
         list.last_id += 1;
-        let status = FaultStatus { id: list.last_id, fault, hits: 0 };
+        let status = FaultStatus { id: list.last_id, fault, selection, hits: 0 };
         list.faults.push(status.clone());
         Ok(status)
     }
@@ -174,11 +259,31 @@ impl Faults {
     }
 
     /// Counts a hit of the oldest active fault that `applies`, and returns that fault.
-    pub(crate) fn hit(&self, applies: impl Fn(&Fault) -> bool) -> Option<Fault> {
+    pub(crate) fn hit(&self, applies: impl Fn(&FaultStatus) -> bool) -> Option<FaultStatus> {
         let mut list = self.0.lock();
-        let found = list.faults.iter_mut().find(|one| one.remaining() != Some(0) && applies(&one.fault))?;
+        let found = list.faults.iter_mut().find(|one| one.remaining() != Some(0) && applies(one))?;
         found.hits += 1;
-        Some(found.fault.clone())
+        Some(found.clone())
+    }
+
+    /// Takes the next cause that `broker` must bring about.
+    #[doc(hidden)]
+    pub fn poll_cause(&self, broker: i32, context: &mut Context<'_>) -> Poll<Cause> {
+        let mut list = self.0.lock();
+        let (waiting, waker) = list.causes.entry(broker).or_insert_with(|| (VecDeque::new(), Waker::noop().clone()));
+        waker.clone_from(context.waker());
+        waiting.pop_front().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// Asks `broker` for the cause of an error. The result is true until that has come about.
+    pub(crate) fn ask_for(&self, broker: i32, aftermath: Aftermath, api: ApiKey, sender: Sender) -> Arc<AtomicBool> {
+        let is_pending = Arc::new(AtomicBool::new(true));
+        let cause = Cause { aftermath, api, sender, is_pending: Arc::clone(&is_pending) };
+        if let Some((waiting, waker)) = self.0.lock().causes.get_mut(&broker) {
+            waiting.push_back(cause);
+            waker.wake_by_ref();
+        }
+        is_pending
     }
 }
 
@@ -186,15 +291,45 @@ impl Faults {
 #[derive(Debug, Clone)]
 pub(crate) struct InjectedError {
     pub(crate) code: ErrorCode,
-    /// The only topic to refuse; `None` refuses everything.
-    pub(crate) topic: Option<String>,
+    /// The only topic to refuse, and its only partition. Without a topic or a group, everything is refused.
+    topic: Option<(String, Option<i32>)>,
+    group: Option<String>,
+    /// Whether the parts that the fault hits are carried out, and the others are refused.
+    is_inverted: bool,
+}
+
+/// A part of a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Part<'a> {
+    Topic(&'a str),
+    Partition(&'a str, i32),
+    Group(&'a str),
+    Other,
 }
 
 impl InjectedError {
-    /// Returns the error for a part of the request. `topic` is `None` for a part such as a group.
+    /// Returns `None` if no part is refused.
+    pub(crate) fn new(code: ErrorCode, status: &FaultStatus, is_inverted: bool) -> Option<Self> {
+        let topic = status.fault.topic.clone().map(|topic| (topic, status.selection.partition));
+        let group = status.selection.group.clone();
+        (!is_inverted || topic.is_some() || group.is_some()).then_some(Self { code, topic, group, is_inverted })
+    }
+
+    /// Returns the error for a part of the request.
     #[cold]
-    pub(crate) fn check(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
-        if self.topic.is_none() || self.topic.as_deref() == topic { Err(self.code) } else { Ok(()) }
+    pub(crate) fn check(&self, part: Part<'_>) -> Result<(), ErrorCode> {
+        let is_hit = match (&self.topic, &self.group, part) {
+            (None, None, _) => true,
+            // Its partitions decide.
+            (Some((topic, Some(_))), _, Part::Topic(name)) if topic == name => return Ok(()),
+            (Some((topic, _)), _, Part::Topic(name)) => topic == name,
+            (Some((topic, wanted)), _, Part::Partition(name, number)) => {
+                topic == name && wanted.is_none_or(|it| it == number)
+            }
+            (None, Some(group), Part::Group(id)) => group == id,
+            _ => return Ok(()),
+        };
+        if is_hit == self.is_inverted { Ok(()) } else { Err(self.code) }
     }
 }
 
