@@ -23,6 +23,7 @@ const CORES: &[&str] = &[
 /// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
 const CLOCKS: &[&str] = &[
     "broker/server/src/clock.rs",
+    "storage/src/disk/real_file.rs",
     "storage/src/flusher/",
     "broker/stores/",
     "client/src/",
