@@ -27,6 +27,8 @@ use crate::route::{Route, RouteAccess};
 
 /// How long to wait until the arbiters have updated their statistics.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest forecast. The exporter would print infinity as `inf`, which is not the spelling of the text format.
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
@@ -142,7 +144,7 @@ fn sample_disk(shared: &ServerState) {
     let mut refused = 0;
     if let Some(outlook) = shared.node.logs.outlook() {
         gauge!(names::DISK_ROOM).set(bytes(outlook.room));
-        gauge!(names::DISK_FULL_IN).set(outlook.full_in.map_or(f64::INFINITY, |time| time.as_secs_f64()));
+        gauge!(names::DISK_FULL_IN).set(outlook.full_in.unwrap_or(YEAR).min(YEAR).as_secs_f64());
         refused =
             directory.partitions_where(|view| !view.is_full() && outlook.refused.contains(&view.partition.topic)).len();
     }

@@ -125,7 +125,7 @@ rows! {
     DISK_FREE = "millrace_disk_free_bytes", Gauge, Bytes, "",
         "Free bytes of the filesystem with the data directory.";
     DISK_FULL_IN = "millrace_disk_full_in_seconds", Gauge, Seconds, "",
-        "The time until records are refused, if the disk keeps filling as it has lately. Infinite without such a trend.";
+        "The time until records are refused, if the disk keeps filling as it has lately. At most a year.";
     DISK_RECORDS = "millrace_disk_record_bytes", Gauge, Bytes, "",
         "Bytes of the records in this broker's logs.";
     DISK_RESERVE = "millrace_disk_reserve_bytes", Gauge, Bytes, "",

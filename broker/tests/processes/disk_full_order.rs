@@ -115,7 +115,7 @@ fn a_retention_of_nearly_the_whole_disk_keeps_writes_going() {
     let Some(disk) = Mounted::new(EXT4) else { return };
     let (broker, mut client) = disk.start(&[("retention.bytes", &(disk.total() * 85 / 100).to_string())]);
     write(&mut client, disk.total() * 5 / 4);
-    assert_eq!(broker.metric("millrace_disk_full_in_seconds"), f64::INFINITY);
+    assert_eq!(broker.metric("millrace_disk_full_in_seconds"), 365.0 * 86_400.0);
 }
 
 #[test]
