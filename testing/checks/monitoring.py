@@ -25,6 +25,8 @@ RELEASED = {"millrace_quota_throttled_microseconds_total", "millrace_storage_flu
 ZERO, ONE, RISES = "0x60", "1x60", "0x57 1 1 1"
 # A fault that has lasted for less than a minute.
 BLIP = "0x59 1"
+# The series of a target that has disappeared.
+GONE = "1x10 stale"
 
 Series = dict[str, str]
 
@@ -44,11 +46,19 @@ def either(first: str, second: str) -> tuple[list[Series], list[Series]]:
 LAG, AGE = 'group_lag_records{group="g"}', 'group_lag_seconds{group="g"}'
 DEGRADED, SYMPTOM = 'broker_degraded{cause="disk"}', 'broker_symptom_seconds{cause="disk"}'
 EXPIRY = "tls_certificate_expiry_timestamp_seconds"
+OLD_POD, NEW_POD = 'build_info{pod="p"}', 'up{pod="%s",instance="new"}'
 REFUSED = 'peer_hellos_refused_total{reason="%s"}'
 
 # For each alert: sets of series with which it must fire after an hour, and sets with which it must not.
 CASES: dict[str, tuple[list[Series], list[Series]]] = {
-    "BrokerDown": ([{"up": "1x50 0x9", "build_info": "1x50"}], [{"up": ZERO}, {"up": ONE, "build_info": ONE}]),
+    "BrokerDown": (
+        [{"up": "1x50 0x9", "build_info": "1x50"}, {OLD_POD: GONE, NEW_POD % "p": ZERO}],
+        [{"up": ZERO}, {"up": ONE, "build_info": ONE}, {OLD_POD: GONE, NEW_POD % "other": ZERO}],
+    ),
+    "ClusterDown": (
+        [{"build_info": GONE}, {'build_info{namespace="a"}': GONE, 'build_info{namespace="b"}': ONE}],
+        [{"up": ZERO}, {"build_info": "1x58 stale"}, {OLD_POD: GONE, 'build_info{pod="other"}': ONE}],
+    ),
     "ClusterUnavailable": flag('cluster_health{status="unavailable"}', BLIP),
     "ClusterDegraded": flag('cluster_health{status="degraded"}', BLIP),
     "BrokerDegraded": ([{DEGRADED: ONE, SYMPTOM: ZERO}], [{DEGRADED: BLIP, SYMPTOM: BLIP}]),
@@ -120,7 +130,8 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
 def rule_test(alert: str, inputs: Series, fires: bool) -> dict[str, Any]:
     def selector(short: str) -> str:
         name, _, labels = short.partition("{")
-        return f'{"" if name == "up" else "millrace_"}{name}{{job="millrace",instance="one",{labels or "}"}'
+        instance = "" if "instance=" in labels else 'instance="one",'
+        return f'{"" if name == "up" else "millrace_"}{name}{{job="millrace",{instance}{labels or "}"}'
 
     firing = f'count(ALERTS{{alertname="Millrace{alert}",alertstate="firing"}}) or vector(0)'
     return {
@@ -135,6 +146,8 @@ def rule_test(alert: str, inputs: Series, fires: bool) -> dict[str, Any]:
 def check_rules(rules: Path) -> None:
     run("promtool", "check", "rules", rules)
     assert set(re.findall(r"alert: Millrace(\w+)", rules.read_text())) == set(CASES), "each alert needs a case"
+    merged = re.findall(r"by \(job(?!, namespace).*", rules.read_text())
+    assert not merged, f"these merge the clusters of different namespaces: {merged}"
     tests = [
         rule_test(alert, inputs, fires)
         for alert, (loud, quiet) in CASES.items()
