@@ -125,7 +125,10 @@ async function redrive(visit, cluster) {
   const about = { topic: "mail", partition: "0", offset: "0", group: "mail" };
   const headers = Object.entries(about).map(([name, value]) => ({ key: `__dlq.errors.${name}`, value }));
   await cluster.produce("dlq.mail", [{ key: "k", value: "a dead job", headers }]);
-  await visit.open("groups/mail");
+  await visit.click("Queues");
+  await visit.see(/mail.*1none/, "tr");
+  await visit.audit();
+  await visit.click("mail");
   await visit.click("Send dead jobs again");
   await visit.see("Send 1 dead job again?", "dialog");
   await visit.click("Send");

@@ -20,6 +20,7 @@ export const PAGES = [
   ["groups", "groups"],
   ["group", "groups/shipping"],
   ["reset", "groups/billing", "Reset offsets"],
+  ["queues", "queues"],
   ["transactions", "transactions"],
   ["schemas", "schemas"],
   ["subject", "schemas/payments-value"],

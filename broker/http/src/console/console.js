@@ -13,6 +13,7 @@ import { Broker } from "./console/pages/broker.js";
 import { Brokers } from "./console/pages/brokers.js";
 import { Group } from "./console/pages/group.js";
 import { Groups } from "./console/pages/groups.js";
+import { Queues } from "./console/pages/jobs.js";
 import { Login } from "./console/pages/login.js";
 import { Overview } from "./console/pages/overview.js";
 import { Schemas } from "./console/pages/schemas.js";
@@ -27,6 +28,7 @@ const SECTIONS = [
   { id: "", title: "Overview", list: Overview },
   { id: "topics", title: "Topics", list: Topics, one: Topic },
   { id: "groups", title: "Groups", list: Groups, one: Group },
+  { id: "queues", title: "Queues", list: Queues, one: Group },
   { id: "transactions", title: "Transactions", list: Transactions },
   { id: "schemas", title: "Schemas", list: Schemas, one: Subject },
   { id: "brokers", title: "Brokers", list: Brokers, one: Broker, needs: ["DESCRIBE"], alias: "cluster" },

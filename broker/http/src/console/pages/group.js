@@ -1,7 +1,7 @@
 // One group: its lag, the owner and position of each partition, its members, and a streams group's tasks.
 
 import { h } from "../vendor/preact.mjs";
-import { linkTo } from "../shared/address.js";
+import { address, linkTo } from "../shared/address.js";
 import { at } from "../shared/api.js";
 import { lagRecords, lagTime } from "../shared/columns.js";
 import { openDialog } from "../shared/dialog.js";
@@ -17,7 +17,10 @@ import { Reset } from "../dialogs/reset.js";
 /** The protocol has Java's form of an address, which begins with a slash. */
 const hostOf = (member) => h("span", { class: "whole" }, member.client_host.replace(/^\//, ""));
 
-function partitionList({ offsets, members }) {
+/** Workers that take their jobs over HTTP, as `millrace queue work` does, are no members of their group. */
+const hasOnlyWorkers = (group, queue) => group?.members.length === 0 && queue?.workers > 0;
+
+function partitionList({ offsets, members }, queue) {
   const byId = new Map(members.map((member) => [member.id, member]));
   const owner = ({ member: id }) => {
     const member = byId.get(id);
@@ -29,7 +32,7 @@ function partitionList({ offsets, members }) {
   const columns = [
     { title: "Topic", cell: ({ topic }) => link("topics", topic) },
     number("Partition", ({ partition }) => partition),
-    { title: "Owner", kind: "wide", cell: owner },
+    !hasOnlyWorkers({ members }, queue) && { title: "Owner", kind: "wide", cell: owner },
     number("Committed", ({ offset }) => (offset < 0 ? quiet("none") : count(offset))),
     number("End", (row) => count(row.high_watermark)),
     number("Records", lagRecords),
@@ -77,14 +80,19 @@ function topology({ subtopologies }) {
     h(Table, { columns, rows: subtopologies, id: ({ id }) => id, empty: "The group has no topology." }));
 }
 
-function figures(group) {
-  const { total_lag: lag, catch_up_seconds: catchUp } = group;
+function catchUp({ total_lag: lag, catch_up_seconds: seconds, lag_grows: grows }) {
+  if (lag === 0) return "caught up";
+  if (isKnown(seconds)) return duration(seconds);
+  return grows ? "falling behind" : quiet("no estimate");
+}
+
+function figures(group, queue) {
   return h(Figures, {
     items: [
       ["Behind", lagTime(group)],
       ["Unread records", lagRecords(group)],
-      ["Catches up in", lag === 0 ? "caught up" : isKnown(catchUp) ? duration(catchUp) : quiet("no estimate")],
-      ["Members", count(group.members.length)],
+      ["Catches up in", catchUp(group)],
+      queue ? ["Workers", count(queue.workers)] : ["Members", count(group.members.length)],
     ],
   });
 }
@@ -92,6 +100,10 @@ function figures(group) {
 export function Group({ name: id }) {
   const [entry, rights] = [read(at`groups/${id}`), read(at`session?group=${id}`)];
   const group = entry.data;
+  const queue = group?.group_type === "share" ? read(at`queues/${id}`).data : null;
+  const isWorked = hasOnlyWorkers(group, queue);
+  const state = group && badge(isWorked ? "active" : group.state);
+  const parent = address().section === "queues" ? "Queues" : "Groups";
   const may = (operation) => group && rights.data?.group_operations.includes(operation);
   const facts = group && [
     `${group.group_type} protocol`, !group.streams && group.protocol_type,
@@ -99,20 +111,19 @@ export function Group({ name: id }) {
   ];
   const reset = () => openDialog(Reset, { id, topics: [...new Set(group.offsets.map(({ topic }) => topic))] });
   return [
-    h(Head,
-      { parent: "Groups", title: id, state: group && badge(group.state), facts: facts?.filter(Boolean).join(" · ") },
+    h(Head, { parent, title: id, state, facts: facts?.filter(Boolean).join(" · ") },
       group && h(RangeChoice),
       may("DELETE") && button("Delete", () => deleteGroup(id), { class: "danger" }),
       may("READ") && primary("Reset offsets", reset)),
     h(Loaded, { from: entry }, () => [
       group.group_type === "share" && h(Jobs, { id, mayRead: may("READ"), mayPurge: may("DELETE") }),
       group.streams?.not_ready_reason && h(Note, null, `The group is not ready: ${group.streams.not_ready_reason}.`),
-      figures(group),
+      figures(group, queue),
       h(History, {
         of: { group: id }, charts: ["lagSeconds", "lag"], now: { lag_seconds: lagTime(group), lag: lagRecords(group) },
       }),
-      partitionList(group),
-      memberList(group),
+      partitionList(group, queue),
+      !isWorked && memberList(group),
       group.streams && taskList(group.streams),
       group.streams && topology(group.streams),
     ]),

@@ -22,7 +22,8 @@ export function deleteGroup(id) {
   const text = "Its committed offsets will be deleted. Only a restore point can bring them back.";
   confirmChange(`Delete the group ${id}?`, text, "Delete", async () => {
     await ask(at`groups/${id}`, { method: "DELETE" });
-    if (address().name === id && address().section === "groups") go("#/groups");
+    const { section, name } = address();
+    if (name === id && ["groups", "queues"].includes(section)) go(`#/${section}`);
   });
 }
 

@@ -1,11 +1,12 @@
-// The jobs of a share group, on the page of that group.
+// The list of queues, and the jobs of a share group on the page of that group.
 
 import { h } from "../vendor/preact.mjs";
 import { ask, at } from "../shared/api.js";
 import { confirmChange, openForm } from "../shared/dialog.js";
 import { count, duration, plural } from "../shared/format.js";
-import { Card, Figures, Loaded, Note, button, figure, link, quiet, sentence } from "../shared/parts.js";
+import { Card, Figures, Head, Loaded, Note, button, figure, link, quiet, sentence } from "../shared/parts.js";
 import { read } from "../shared/store.js";
+import { LocalList } from "../shared/table.js";
 
 /** Repeats the request until no letter of the first answer is left. */
 async function redrive(id, discard) {
@@ -43,7 +44,7 @@ function dead({ dead: letters, dead_letter_topic: topic, awaiting_letter: waitin
 function tools(queue, mayRead, mayPurge) {
   const { id, waiting, delayed, running, retrying, awaiting_letter: awaiting } = queue;
   const unfinished = waiting === null ? 0 : waiting + delayed + running + retrying + awaiting;
-  return [
+  return h("div", { class: "actions" },
     mayPurge && unfinished > 0 && button("Purge jobs", () => confirmChange(`Purge ${plural(unfinished, "job")}?`,
       "All unfinished jobs are removed from the queue. Their records and the dead letters stay.", "Purge",
       () => ask(at`queues/${id}/purge`, { method: "POST" }))),
@@ -51,26 +52,39 @@ function tools(queue, mayRead, mayPurge) {
       title: `Retry ${plural(retrying, "failed job")} now?`, text: "Their back-off ends.", action: "Retry",
       submit: () => ask(at`queues/${id}/retry`, { method: "POST" }),
     })),
-    mayRead && queue.dead > 0 && actions(queue),
-  ];
+    mayRead && queue.dead > 0 && actions(queue));
 }
+
+const FIGURES = Object.entries({
+  "Waiting": ({ waiting }) => count(waiting),
+  "Delayed": ({ waiting, delayed }) => count(waiting === null ? delayed || null : delayed),
+  "Running": ({ running }) => count(running),
+  "Retrying": ({ retrying }) => count(retrying),
+  "Dead": dead,
+  "Oldest due job": (queue) => (queue.waiting === 0 ? quiet("none") : duration(queue.oldest_due_seconds)),
+});
 
 export function Jobs({ id, mayRead, mayPurge }) {
   const entry = read(at`queues/${id}`);
   return h(Card, { title: "Jobs", tools: entry.data && tools(entry.data, mayRead, mayPurge) },
     h(Loaded, { from: entry }, (queue) => [
       queue.problems.map((problem) => h(Note, null, sentence(problem))),
-      h(Figures, {
-        items: [
-          ["Waiting", figure(count(queue.waiting))],
-          ["Delayed", figure(count(queue.waiting === null ? queue.delayed || null : queue.delayed))],
-          ["Running", count(queue.running)],
-          ["Retrying", count(queue.retrying)],
-          ["Dead", dead(queue)],
-          ["Oldest due job", queue.waiting === 0 ? quiet("none") : figure(duration(queue.oldest_due_seconds))],
-        ],
-      }),
+      h(Figures, { items: FIGURES.map(([label, value]) => [label, value(queue)]) }),
       queue.dead_letter_topic
         && h("p", { class: "empty" }, "The dead letters are in ", link("topics", queue.dead_letter_topic), "."),
     ]));
+}
+
+export function Queues() {
+  const columns = [
+    { title: "Queue", cell: ({ id }) => link("queues", id) },
+    { title: "Workers", kind: "number", cell: ({ workers }) => count(workers) },
+    ...FIGURES.map(([title, cell]) => ({ title, cell, kind: "number" })),
+  ];
+  const empty = "There is no queue to show.";
+  return [
+    h(Head, { title: "Queues" }),
+    h(Loaded, { from: read("queues") }, (rows) =>
+      h(LocalList, { noun: "queues", columns, rows, id: ({ id }) => id, empty })),
+  ];
 }

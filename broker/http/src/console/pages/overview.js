@@ -36,9 +36,8 @@ function brokersCard(status) {
 export function Overview() {
   const status = mayOnCluster("DESCRIBE") && read("cluster/status");
   const groups = read(`groups?sort=-lag_seconds&limit=${ROWS}`);
-  const topics = read(`topics?sort=-bytes_in_per_second&limit=${ROWS}`);
-  const userTopics = topics.data?.filter(({ name }) => name !== "_schemas");
-  const isEmpty = topics.data?.total <= ROWS && userTopics.every(isUnused);
+  const topics = read(`topics?sort=-bytes_in_per_second&limit=${ROWS}&hide_schemas=true`);
+  const isEmpty = topics.data?.total <= ROWS && topics.data.every(isUnused);
   // ACLs may hide the topics of a busy cluster.
   const hasCharts = status && (!isEmpty || session().acls_enabled);
   const facts = [
@@ -57,7 +56,7 @@ export function Overview() {
   return [
     h(Head, { title: "Overview", facts: facts.filter(Boolean).join(" · ") || "…" }, hasCharts && h(RangeChoice)),
     status.data?.operations.length > 0 && h(Operations, { operations: status.data.operations }),
-    isEmpty && status.data && h(Welcome, { status: status.data, topic: userTopics[0]?.name }),
+    isEmpty && status.data && h(Welcome, { status: status.data, topic: topics.data[0]?.name }),
     hasCharts && h(History, { charts: ["traffic", "records", "latency", "disk"] }),
     h("div", { class: "pair" },
       h(Card, { title: "Groups furthest behind", tools: all("groups", "All groups") },

@@ -35,7 +35,7 @@ export function createTopic() {
 }
 
 export function Topics() {
-  const query = { ...listQuery("name"), internal: parameters().internal ? true : null };
+  const query = { ...listQuery("name"), [parameters().internal ? "internal" : "hide_schemas"]: true };
   const onChange = (event) => setParameters({ internal: event.target.checked ? "on" : null, offset: null });
   const tools = h("label", { class: "check" },
     h("input", { type: "checkbox", checked: Boolean(query.internal), onChange }), "Internal topics");

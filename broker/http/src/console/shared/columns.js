@@ -4,7 +4,7 @@ import { h } from "../vendor/preact.mjs";
 import { linkTo } from "./address.js";
 import { Sparkline } from "./chart.js";
 import { UNKNOWN, byteRate, bytes, count, duration, isKnown } from "./format.js";
-import { Meter, badge, link, quiet, tag } from "./parts.js";
+import { Meter, badge, figure, link, quiet, tag } from "./parts.js";
 
 /** Shows a lag. A partition without a commit makes it an upper bound, and an unknown partition a lower one. */
 function bounded(text, atMost, atLeast) {
@@ -25,6 +25,8 @@ export const TOPIC = {
   health: { title: "Health", kind: "state", sort: "health", cell: ({ health }) => badge(health) },
   partitions: number("Partitions", "-partitions", ({ partitions }) => count(partitions)),
   replicas: number("Replicas", null, (topic) => count(topic.replication_factor)),
+  records: number("Records", null, ({ records }) =>
+    h("span", { title: "Counted by offsets, so compacted records count too" }, figure(count(records)))),
   size: number("Size", "-bytes", (topic) =>
     (topic.tiered ? h("span", null, bytes(topic.bytes), quiet(` · ${bytes(topic.remote_bytes)} remote`))
       : bytes(topic.bytes))),

@@ -13,6 +13,7 @@ const ICONS = {
   Overview: "M3 12h4l3-7 4 14 3-7h4",
   Topics: "M4 6h16M4 12h16M4 18h10",
   Groups: "M6 8a3 3 0 1 0 6 0 3 3 0 1 0-6 0M3 20a6 6 0 0 1 12 0M16 5a3 3 0 0 1 0 6M18 15a6 6 0 0 1 3 5",
+  Queues: "M4 7v10M9 7v10M14 12h7l-3-3M21 12l-3 3",
   Transactions: "M4 8h15l-4-4M20 16H5l4 4",
   Schemas: "M9 4C5 4 9 12 4 12c5 0 1 8 5 8M15 4c4 0 0 8 5 8-5 0-1 8-5 8",
   Brokers: "M4 4h16v6H4zM4 14h16v6H4zM8 7h0M8 17h0",
