@@ -15,9 +15,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from confluent_kafka import Producer
+
 import answers
 from brokers import Broker, Cluster, until
-from confluent_kafka import Producer
 from machine import passed, run
 from openapi_clients import GENERATORS, Call, Client
 

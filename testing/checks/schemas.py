@@ -409,7 +409,8 @@ def race(binary: str) -> None:
         for (subject, schema_id, text), broker in zip(answers, itertools.cycle(cluster.brokers), strict=False):
             if subject.startswith("kept"):
                 found = cluster.http("GET", f"/registry/subjects/{subject}/versions/latest", broker=broker)[1]
-                expect(found, {"subject": subject, "version": 1, "id": schema_id, "schema": text, "guid": found["guid"]})
+                del found["guid"]
+                expect(found, {"subject": subject, "version": 1, "id": schema_id, "schema": text})
         print(f"  {len(answers)} registrations, {len(named)} ids, {KILLS} kills")
 
 
