@@ -122,6 +122,7 @@ if [[ -s $FORMATTED_USERS ]]; then
     export KAFKA_CLIENT_USERS+=",${pair%%=*}" KAFKA_CLIENT_PASSWORDS+=",${pair#*=}"
   done <"$FORMATTED_USERS"
 fi
-[[ ${1-} != config ]] || exec millrace "$@"
+choose_user
+[[ ${1-} != config ]] || exec "${as_owner[@]}" millrace "$@"
 meet_at_zookeeper
-exec millrace "$@" > >(announce)
+exec "${as_owner[@]}" millrace "$@" > >(announce)

@@ -3,7 +3,7 @@
 # Data in /var/lib/millrace stay in use even if a volume is added at one of Kafka's paths. KAFKA_LOG_DIRS replaces all
 # paths if it lies in a volume or already has data. An empty folder outside a volume would be lost with the container,
 # so a mounted volume is then preferred. A new volume has the mode 0777, so that any user can write to it. It may
-# contain .gitkeep, .keep, .gitignore or .DS_Store, which the broker ignores.
+# contain small plain files, .gitkeep, .keep, .gitignore or .DS_Store, which the broker ignores.
 # shellcheck shell=bash
 
 # The places where Kafka's images have their data.
@@ -92,4 +92,15 @@ choose_data_directory() {
     say "the volume at ${volumes[0]} stays unused, since the data are in $data. To use it, move them there, and set" \
       "KAFKA_LOG_DIRS=${volumes[0]}"
   fi
+}
+
+# Sets `as_owner`, the words before the broker's command. A folder of the host often belongs to user 1000, who runs
+# Kafka in its images. If the image's user cannot write there, the broker gets 1000 as its effective user. Its real
+# user stays, so that an init process or a start script can still send it signals.
+# shellcheck disable=SC2034
+choose_user() {
+  local folder=$data helper=/usr/local/lib/millrace/as-1000/env
+  as_owner=()
+  while [[ $folder == /*/* && ! -e $folder ]]; do folder=${folder%/*}; done
+  if [[ -d $folder && ! -w $folder && -x $helper && $(stat -Lc %u "$folder") == 1000 ]]; then as_owner=("$helper"); fi
 }

@@ -208,6 +208,86 @@ allow_properties() {
   done
 }
 
+acls() {
+  parse acl "add list cluster producer consumer force" resource-pattern-type "topic group transactional-id operation \
+principal allow-principal:principal deny-principal:principal allow-host:host deny-host:host"
+  local switch
+  for switch in cluster producer consumer; do passed+=(${given[$switch]+"--$switch"}); done
+  case ${given[resource-pattern-type]-literal} in
+    literal | LITERAL) ;;
+    prefixed | PREFIXED) passed+=(--prefix) ;;
+    *) refuse "$tool: only literal and prefixed patterns are translated: use \`millrace acl\`" ;;
+  esac
+  if has deny-principal || has deny-host; then
+    if has allow-principal || has allow-host; then refuse "$tool: allow and deny in separate calls"; fi
+    passed+=(--deny)
+  fi
+  has add || need list
+  if has add && ! has operation && ! has producer && ! has consumer; then passed+=(--operation=all); fi
+  call acl ${given[add]+add} ${given[list]+list} "${passed[@]}"
+}
+
+consumer_groups() {
+  parse group "list describe all-groups reset-offsets all-topics to-earliest to-latest execute dry-run" "group topic" \
+    "to-offset to-datetime shift-by"
+  local word groups topic=${given[topic]-}
+  has list && { call group list | first_column; return; }
+  has all-groups || need group
+  has reset-offsets || { call group describe "${given[group]---all}"; return; }
+  has all-topics || need topic
+  # `given` has only the last value of a flag.
+  for word in topic group; do
+    [[ "${arguments[*]}" != *--${word}[\ =]*--${word}[\ =]* ]] || refuse "$tool: reset one --$word in each call"
+  done
+  for word in to-earliest to-latest; do passed+=(${given[$word]+"--$word"}); done
+  if has dry-run || ! has execute; then passed+=(--dry-run); fi
+  [[ ! $topic ]] || passed+=("--topic=${topic%%:*}")
+  [[ $topic != *:* ]] || for word in $(echo "${topic#*:}" | tr , ' '); do passed+=("--partition=$word"); done
+  groups=${given[group]-$(call group list | first_column)}
+  while IFS= read -r word; do [[ ! $word ]] || call group reset-offsets "$word" "${passed[@]}"; done <<<"$groups"
+}
+
+get_offsets() {
+  parse topic "" "topic time"
+  local names name column
+  case ${given[time]-latest} in
+    -1 | latest) column=0 ;;
+    -2 | earliest) column=1 ;;
+    *) refuse "$tool: only the --time earliest and latest are translated: use \`millrace consume --offset @TIME\`" ;;
+  esac
+  names=$(topic_names --internal)
+  [[ $names ]] || refuse "$tool: no topic matches"
+  for name in $names; do
+    call topic describe "$name" | awk -v topic="$name" -v back=$column '$1 ~ /^[0-9]+$/ { print topic ":" $1 ":" $(NF - back) }'
+  done
+}
+
+console_consumer() {
+  parse consume from-beginning "topic property formatter-property timeout-ms offset" "group partition max-messages:max"
+  local pair format='' offset=${given[offset]-}
+  need topic
+  allow_properties consume "print.timestamp print.partition print.offset print.headers print.key print.value key.separator"
+  for pair in timestamp=CreateTime:%T partition=Partition:%p offset=Offset:%o headers=%h key=%k; do
+    [[ ${given[property print.${pair%=*}]-} != true ]] || format+=${pair#*=}${given[property key.separator]-\\t}
+  done
+  if [[ ${given[property print.value]-} == false ]]; then format=${format%"${given[property key.separator]-\\t}"}; else format+=%v; fi
+  offset=${offset/earliest/beginning}
+  passed+=("--format=$format\\n" ${offset:+"--offset=${offset/latest/end}"} ${given[from-beginning]+--from-beginning})
+  "call${given[timeout-ms]+_until_idle}" consume "${given[topic]}" "${passed[@]}"
+}
+
+# Prints the routes as `route -n` does. The usual HOSTNAME_COMMAND takes the gateway from there.
+route() {
+  local device target gateway flags uses metric mask
+  dotted() { printf '%d.%d.%d.%d' "0x${1:6:2}" "0x${1:4:2}" "0x${1:2:2}" "0x${1:0:2}"; }
+  [[ $* == @(|-n) ]] || refuse "route: this image has only \`route -n\`"
+  printf 'Kernel IP routing table\nDestination Gateway Genmask Flags Metric Ref Use Iface\n'
+  sed 1d /proc/net/route | while read -r device target gateway flags _ uses metric mask _; do
+    if ((0x$flags & 2)); then flags=UG; else flags=U; fi
+    echo "$(dotted "$target") $(dotted "$gateway") $(dotted "$mask") $flags $metric 0 $uses $device"
+  done
+}
+
 nc() {
   local option address words=() seconds=10 is_probe=
   while (($#)); do
@@ -234,8 +314,8 @@ nc() {
 }
 
 case $tool in
-  nc | cub) "$tool" "$@" ;;
-  kafka-topics | kafka-configs | kafka-storage) "${tool#kafka-}" "$@" ;;
+  nc | cub | route) "$tool" "$@" ;;
+  kafka-topics | kafka-configs | kafka-storage | kafka-acls) "${tool#kafka-}" "$@" ;;
   kafka-broker-api-versions)
     parse broker "" ""
     call broker list | sed -E '1d; s/^(\S+) +(\S+).*/\2 (id: \1)/'
@@ -245,25 +325,21 @@ case $tool in
     parse cluster "status replication" "" "config:client-config b:bootstrap"
     call broker list "${passed[@]}"
     ;;
-  kafka-consumer-groups)
-    parse group "list describe" group
-    if has list; then call group list | first_column; else need group && call group describe "${given[group]}"; fi
+  kafka-consumer-groups) consumer_groups ;;
+  kafka-console-consumer) console_consumer ;;
+  kafka-get-offsets) get_offsets ;;
+  kafka-run-class)
+    [[ ${1-} == *.GetOffsetShell ]] || refuse "$tool: this image has no Java, and translates only GetOffsetShell"
+    get_offsets
     ;;
   kafka-console-producer)
-    parse produce sync "topic property producer-property"
+    parse produce sync "topic property reader-property producer-property"
     need topic
     allow_properties produce "parse.key key.separator acks compression.type"
     if has "property acks"; then passed+=("--acks=${given[property acks]/-1/all}"); fi
     if has "property compression.type"; then passed+=("--codec=${given[property compression.type]}"); fi
     [[ ${given[property parse.key]-} != true ]] || passed+=("--key-separator=${given[property key.separator]-\\t}")
     call produce "${given[topic]}" "${passed[@]}"
-    ;;
-  kafka-console-consumer)
-    parse consume from-beginning "topic property timeout-ms" "group partition max-messages:max"
-    need topic
-    allow_properties consume "print.key key.separator"
-    [[ ${given[property print.key]-} != true ]] || passed+=("--format=%k${given[property key.separator]-\\t}%v\\n")
-    "call${given[timeout-ms]+_until_idle}" consume "${given[topic]}" "${passed[@]}" ${given[from-beginning]+--from-beginning}
     ;;
   kafka-server-start)
     parse serve daemon "" override:set
@@ -280,6 +356,5 @@ case $tool in
     exec millrace-entrypoint serve "$@"
     ;;
   launch) exec millrace-entrypoint serve "$@" ;;
-  kafka-acls) refuse "$tool is not translated: use \`millrace acl\`" ;;
   *) refuse "$tool: this image has no ZooKeeper, and its broker needs none" ;;
 esac

@@ -125,6 +125,7 @@ class Container:
         outside = f"netns add {self.id}\nlink add {self.id} master bridge0 up type veth peer name eth0 netns {self.id}"
         run("ip", "-batch", "-", text=outside + "\n")
         inside = f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up\n"
+        inside += f"route add default via {GATEWAY}\n"
         run("ip", "-netns", self.id, "-batch", "-", text=inside)
         self.engine.names[self.name] = self.address
         self.engine.publish()

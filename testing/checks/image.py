@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient
 
 import image_zookeeper
 from brokers import until
-from containers import GATEWAY, Container, Engine, consume, prepare, produce
+from containers import GATEWAY, USER, Container, Engine, consume, prepare, produce
 from machine import passed, run
 
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
@@ -35,6 +35,27 @@ INIT = """
     echo k:v | kafka-console-producer $at --topic made --property parse.key=true --property key.separator=:
     kafka-console-consumer $at --topic made --from-beginning --max-messages 1 --group readers | grep -x v
     kafka-consumer-groups $at --list | grep -x readers
+    kafka-consumer-groups $at --describe --all-groups | grep readers
+    reset="kafka-consumer-groups $at --reset-offsets --to-earliest"
+    again="kafka-console-consumer $at --topic made --group readers --max-messages 1 --timeout-ms"
+    $reset --group readers --topic made:0,1,2
+    test -z "$($again 3000)"
+    $reset --all-groups --all-topics --execute
+    $again 60000 | grep -x v
+    $reset --group readers --topic made --topic other 2>&1 | grep 'one --topic'
+    kafka-topics $at --create --topic one
+    printf 'a:1\\nb:2\\n' | kafka-console-producer $at --topic one --reader-property parse.key=true \\
+        --reader-property key.separator=:
+    kafka-console-consumer $at --topic one --partition 0 --offset 1 --max-messages 1 --property key.separator=/ \\
+        --formatter-property print.timestamp=true --property print.offset=true --property print.key=true |
+        grep -xE 'CreateTime:[0-9]+/Offset:1/b/2'
+    kafka-get-offsets $at --topic one | grep -x one:0:2
+    kafka-run-class kafka.tools.GetOffsetShell --broker-list kafka:9092 --topic one --time -2 | grep -x one:0:0
+    kafka-acls $at --add --allow-principal User:a --producer --topic a. --resource-pattern-type prefixed
+    kafka-acls $at --add --deny-principal User:b --cluster
+    kafka-acls $at --list --principal User:a | grep -E 'ALLOW +WRITE +TOPIC +a. +PREFIXED'
+    kafka-acls $at --list | grep -E 'User:b +DENY +ALL +CLUSTER'
+    kafka-acls $at --add --allow-principal User:a --deny-principal User:b --cluster 2>&1 | grep separate
     kafka-configs $at --alter --user late --add-config 'SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]'
     kafka-topics $at --list | grep -x made
     kafka-topics $at --delete --topic 'ma.*'
@@ -163,7 +184,11 @@ def brokers_at(address: str, login: dict[str, str] | None = None, seconds: int =
 def check_scripts(engine: Engine) -> None:
     """The init container starts first, since it must wait for the broker."""
     init = Container(engine, "init", ["sh", "-exc", INIT + "\n".join(PROBES)])
-    broker = started_with(engine, variables("ADVERTISED_HOST_NAME=kafka GROUP_INITIAL_REBALANCE_DELAY_MS=0"))
+    settings = variables("""
+        ADVERTISED_HOST_NAME=kafka GROUP_INITIAL_REBALANCE_DELAY_MS=0
+        AUTHORIZER_CLASS_NAME=standard SUPER_USERS=User:ANONYMOUS
+    """)
+    broker = started_with(engine, settings)
     assert init.process.wait(180) == 0
     broker.stop()
     failing = "".join(f"timeout 2 {probe} && echo HEALTHY &\n" for probe in PROBES)
@@ -208,6 +233,7 @@ def check_addresses(engine: Engine) -> None:
         ({}, "localhost:9092"),
         (variables("ADVERTISED_HOST_NAME=127.0.0.1 ADVERTISED_PORT=9094"), "127.0.0.1:9094"),
         ({"HOSTNAME_COMMAND": "echo told"}, "told:9092"),
+        ({"HOSTNAME_COMMAND": "route -n | awk '/UG[ \\t]/{print $2}'"}, f"{GATEWAY}:9092"),
     ):
         broker = started_with(engine, settings)
         assert brokers_at("kafka:9092") == [expected]
@@ -272,6 +298,29 @@ def check_data_folders(engine: Engine) -> None:
     passed("volumes, and the refusal of unusable ones")
 
 
+def check_folder_of_the_host(engine: Engine) -> None:
+    """A folder of user 1000 needs no `user`, and the volumes of the image's user stay that user's."""
+    for owner in 1000, USER:
+        folder = engine.volume(f"of-{owner}")
+        os.chown(folder, owner, owner)
+        for step in produce, consume:
+            broker = started_with(engine, variables("ADVERTISED_HOST_NAME=kafka"), {"/var/lib/kafka/data": folder})
+            step({"bootstrap.servers": "kafka:9092"}, "checked")
+            # An init process sends signals as the image's user, which needs that as the broker's real user.
+            users = run("ps", "-o", "ruid=,euid=", "--ppid", str(broker.process.pid)).split()
+            assert users == [str(USER), str(owner)] and broker.stop() == 0
+        assert (folder / "directory.json").stat().st_uid == owner
+    passed("a folder of the host's first user")
+
+
+def check_note_in_the_volume(engine: Engine) -> None:
+    script = f"kafka-storage random-uuid >/var/lib/kafka/data/clusterID && exec {CONFLUENT}/run"
+    broker = Container(engine, "kafka", ["bash", "-c", script], {}, {"/var/lib/kafka/data": engine.volume("noted")})
+    broker.wait_for("data in /var/lib/kafka/data")
+    assert broker.stop() == 0
+    passed("a start script's file beside the data")
+
+
 def check_zookeeper(engine: Engine) -> None:
     def node(number: int, connect: str) -> Container:
         settings = f"BROKER_ID={number} ZOOKEEPER_CONNECT={connect} ADVERTISED_LISTENERS=PLAINTEXT://old{number}:9092"
@@ -331,6 +380,8 @@ def check(engine: Engine) -> None:
     check_topics_without_boot_id(engine)
     check_logins(engine)
     check_data_folders(engine)
+    check_folder_of_the_host(engine)
+    check_note_in_the_volume(engine)
 
 
 if __name__ == "__main__":
