@@ -10,6 +10,7 @@ use millrace_services::groups::{
 };
 use millrace_services::input;
 use millrace_services::paging::Paging;
+use millrace_types::acl::{Operation, ResourceType};
 use serde_json::value::RawValue;
 
 use crate::caller::Caller;
@@ -90,11 +91,13 @@ struct GroupChange {
 async fn alter_group_configs(
     caller: Caller,
     id: Path<String>,
-    change: Body<GroupChange>,
-) -> Result<HttpResponse, ApiError> {
-    let GroupChange { configs: settings, dry_run } = change.into_inner();
+    change: Result<Body<GroupChange>, actix_web::Error>,
+) -> Result<HttpResponse, actix_web::Error> {
+    // As on every route, a missing permission is reported before a fault of the body.
+    caller.require(Operation::AlterConfigs, ResourceType::Group, &id).map_err(ApiError)?;
+    let GroupChange { configs: settings, dry_run } = change?.into_inner();
     let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-    configs::alter_group(&caller, &id, settings, dry_run).await?;
+    configs::alter_group(&caller, &id, settings, dry_run).await.map_err(ApiError)?;
     if !dry_run {
         caller.changed(format!("changed settings of group {id}: {keys}"));
     }

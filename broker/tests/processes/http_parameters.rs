@@ -38,8 +38,17 @@ fn every_route_refuses_the_parts_that_it_does_not_declare() {
     assert_eq!(http.get("topics/1").status, 200);
 }
 
-/// The changes that need no resource of the name in their path, since they create it or its settings.
-const CREATING: [&str; 2] = ["PUT /api/v1/queues/{id}", "PATCH /api/v1/groups/{id}/configs"];
+/// The requests that need no resource of the name in their path. They create it or its settings, ask whether they may,
+/// or are repeated until nothing of it is left.
+const CREATING: [&str; 7] = [
+    "PUT /api/v1/queues/{id}",
+    "PATCH /api/v1/groups/{id}/configs",
+    "PUT /registry/config/{subject}",
+    "PUT /registry/mode/{subject}",
+    "POST /registry/subjects/{subject}/versions",
+    "POST /registry/compatibility/subjects/{subject}/versions",
+    "DELETE /api/v1/topics/{name}/restore-points",
+];
 
 /// Sends the example of an operation to a resource that does not exist, where no part of it can succeed.
 fn aim_at_nothing(http: &Http, document: &Value, method: &str, template: &str) {

@@ -80,7 +80,7 @@ async fn a_stop_waits_for_a_long_job_unless_its_timeout_is_shorter() {
             steps.lock().unwrap().push("done");
             Ok(())
         });
-        running.await.unwrap();
+        assert_eq!(running.await.is_ok(), is_awaited, "a cancelled job is an error");
         assert_eq!(steps.lock().unwrap().contains(&"done"), is_awaited);
     }
 }

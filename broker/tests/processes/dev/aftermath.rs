@@ -224,13 +224,21 @@ fn accept_job(stage: &mut Stage, name: &str, cause: Cause) -> (i16, String) {
     let start = json!({"to": "latest", "topics": ["t"], "share": true}).to_string();
     let path = format!("/api/v1/groups/{name}/offsets");
     until("the group", || (stage.dev.http("admin", "PATCH", &path, &start).0 == 200).then_some(()));
+    for member in ["a", "b"] {
+        let join =
+            m::ShareGroupHeartbeatRequest::default().with_group_id(GroupId(text(name))).with_member_id(text(member));
+        assert_eq!(
+            stage.client.call(&join.with_subscribed_topic_names(Some(vec![TopicName(text("t"))])), 1).error_code,
+            0
+        );
+    }
     let offset = stage.client.produce("t", 0, &["job"]).expect("a leader");
     let topic = stage.client.metadata("t").topic_id;
     let group = Some(GroupId(text(name)));
-    let take = |client: &mut Client, member: &str| {
+    let take = |client: &mut Client, member: &str, wait_ms: i32| {
         let wanted = FetchTopic::default().with_topic_id(topic).with_partitions(vec![FetchPartition::default()]);
         let request = m::ShareFetchRequest::default().with_group_id(group.clone()).with_member_id(Some(text(member)));
-        let response = client.call(&request.with_topics(vec![wanted]).with_max_records(1), 1);
+        let response = client.call(&request.with_topics(vec![wanted]).with_max_records(1).with_max_wait_ms(wait_ms), 1);
         response.responses.first().is_some_and(|topic| !topic.partitions[0].acquired_records.is_empty())
     };
     let acknowledge = |client: &mut Client, epoch: i32, kind: i8| {
@@ -244,7 +252,7 @@ fn accept_job(stage: &mut Stage, name: &str, cause: Cause) -> (i16, String) {
         response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
     };
     let mut worker = stage.sender("ShareAcknowledge", cause);
-    until("the job", || take(&mut worker, "a").then_some(()));
+    assert!(take(&mut worker, "a", 30_000), "{name} has no job");
     let epoch = match cause {
         Cause::Real(E::InvalidShareSessionEpoch) => 9,
         // A release ends the lock as its timeout does.
@@ -252,7 +260,9 @@ fn accept_job(stage: &mut Stage, name: &str, cause: Cause) -> (i16, String) {
         _ => 1,
     };
     let code = acknowledge(&mut worker, epoch, 1);
-    (code, format!("delivered again: {}", take(&mut stage.client, "b")))
+    // Only the wait for a record that must not come is cut short.
+    let wait_ms = if code == E::InvalidRecordState.code() { 10_000 } else { 20 };
+    (code, format!("delivered again: {}", take(&mut stage.dev.client(0), "b", wait_ms)))
 }
 
 #[test]

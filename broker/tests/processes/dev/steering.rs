@@ -29,7 +29,7 @@ fn killed_brokers_keep_their_records_and_their_files_take_no_space_ahead() {
                 assert_eq!(dev.control(&format!("brokers/{id}/{verb}"), &Value::Null)["running"], verb == "start");
             }
         }
-        assert_eq!(dev.shell(r#""$0" consume t --max 20000 | wc -l"#).trim(), "20000");
+        assert_eq!(dev.shell(r#""$0" consume t --exit-at-end | wc -l"#).trim(), "20000");
         let bytes = allocated(&Path::new(dev.text("data_dir")).join("0"));
         assert!((20_000_000..26_000_000).contains(&bytes), "{bytes}");
     }
