@@ -6,8 +6,8 @@ umask 022
 root=$(cd "$(dirname "$0")/.." && pwd)
 binary=$(realpath "$1") folder=$2
 description=$("$root/packaging/describe.sh" "$binary")
-read -r version arch _ <<<"$description"
-name=millrace-$version-linux-$arch
+read -r version arch _ system <<<"$description"
+name=millrace-$version-$system-$arch
 time=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
 
 work=$(mktemp -d)

@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" />
 
-/** The path of the program in this package. */
+/** The path of the program. On a platform without a binary, it only prints an error. */
 export const BINARY: string;
 
 /** The brokers did not start, or a request to control them has failed. */
@@ -9,7 +9,7 @@ export class MillraceError extends Error {}
 export interface Options {
   /** The default is 1. */
   brokers?: 1 | 3;
-  /** Each topic as `NAME` or `NAME:PARTITIONS`, or the numbers of partitions by name. */
+  /** Each topic as `NAME[:PARTITIONS[:compact]]`, or the numbers of partitions by name. */
   topics?: string | readonly string[] | Record<string, number>;
   /** Configuration keys of the brokers. */
   settings?: Record<string, string | number | boolean>;
@@ -21,12 +21,16 @@ export interface Options {
   timeoutMs?: number;
 }
 
-/** A fault hits the requests that match all of `api`, `topic`, `client` and `broker` that are given. */
+/** A fault hits the requests that match all given fields from `api` to `broker`. */
 export interface FaultOptions {
   action: "error" | "delay" | "disconnect-before" | "disconnect-after";
   /** Kafka's name of the request, such as `Produce`. */
   api?: string;
   topic?: string;
+  /** Needs `topic`. */
+  partition?: number;
+  group?: string;
+  transactionalId?: string;
   /** The client's id. */
   client?: string;
   broker?: number;
@@ -75,11 +79,22 @@ export class Millrace {
 
   addFault(fault: FaultOptions): Promise<Fault>;
   faults(): Promise<Fault[]>;
+  /** Resolves when the fault has hit `hits` requests, by default one. Rejects after `timeoutMs`, by default 30 s. */
+  waitForFault(id: number, options?: { hits?: number; timeoutMs?: number }): Promise<Fault>;
   removeFault(id: number): Promise<void>;
   clearFaults(): Promise<void>;
   /** The broker keeps its ports and its data. */
   stopBroker(id: number): Promise<void>;
   startBroker(id: number): Promise<void>;
+  /** Ends the broker as a crash does. `startBroker` brings it back. */
+  killBroker(id: number): Promise<void>;
+  /** The broker keeps its connections, and answers nothing until `resumeBroker`. */
+  pauseBroker(id: number): Promise<void>;
+  resumeBroker(id: number): Promise<void>;
+  /** Moves the leadership to `broker`, by default to another in-sync replica. Resolves to the new leader's id. */
+  moveLeader(topic: string, partition: number, broker?: number): Promise<number>;
+  /** Resolves when the group is stable, with exactly `members` if given. Rejects after `timeoutMs`, by default 30 s. */
+  waitForGroup(id: string, options?: { members?: number; timeoutMs?: number }): Promise<void>;
   /** Returns the end of the brokers' log. */
   log(): string;
   /** Stops the brokers, and removes their data. A second call does nothing. */

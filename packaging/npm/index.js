@@ -4,14 +4,14 @@
 
 const { spawn } = require("node:child_process");
 const http = require("node:http");
-const path = require("node:path");
 const { createInterface } = require("node:readline");
 const { text } = require("node:stream/consumers");
 // Tests may replace the global timers by fake ones.
 const { setTimeout, clearTimeout } = require("node:timers");
+const { BINARY, MISSING } = require("./binary.js");
 
-const BINARY = path.join(__dirname, "bin", "millrace");
 const LOG_CHARACTERS = 1 << 16;
+const WAIT_MS = 30_000;
 // The differences from Kafka of which this process has warned.
 const warned = new Set();
 
@@ -39,6 +39,7 @@ class Millrace {
   #log = "";
 
   static async start({ binary = BINARY, timeoutMs = 60_000, ...options } = {}) {
+    if (MISSING && binary === BINARY) throw new MillraceError(MISSING);
     // The input closes even if this process is killed, and the brokers then remove their data.
     // Ctrl-C must not reach them, since clients still close after it.
     const child = spawn(binary, ["dev", "--exit-with-stdin", ...flags(options)], { detached: true });
@@ -92,8 +93,21 @@ class Millrace {
     return this.#log;
   }
 
-  addFault({ delayMs, ...fault }) {
-    return this.#call("POST", "/faults", { delay_ms: delayMs, ...fault });
+  addFault({ delayMs, transactionalId, ...fault }) {
+    return this.#call("POST", "/faults", { delay_ms: delayMs, transactional_id: transactionalId, ...fault });
+  }
+
+  waitForFault(id, { timeoutMs = WAIT_MS, ...condition } = {}) {
+    return this.#call("POST", `/faults/${id}/wait`, { ...condition, timeout_ms: timeoutMs });
+  }
+
+  async waitForGroup(id, { timeoutMs = WAIT_MS, ...condition } = {}) {
+    await this.#call("POST", `/groups/${encodeURIComponent(id)}/wait`, { ...condition, timeout_ms: timeoutMs });
+  }
+
+  async moveLeader(topic, partition, broker) {
+    const route = `/topics/${encodeURIComponent(topic)}/partitions/${partition}/leader`;
+    return (await this.#call("POST", route, { broker })).leader;
   }
 
   faults() {
@@ -116,11 +130,23 @@ class Millrace {
     await this.#call("POST", `/brokers/${id}/start`);
   }
 
+  async killBroker(id) {
+    await this.#call("POST", `/brokers/${id}/kill`);
+  }
+
+  async pauseBroker(id) {
+    await this.#call("POST", `/brokers/${id}/pause`);
+  }
+
+  async resumeBroker(id) {
+    await this.#call("POST", `/brokers/${id}/resume`);
+  }
+
   // Unlike `fetch`, an agent of its own ignores the proxy of the environment.
   async #call(method, route, body) {
     const headers = { "content-type": "application/json" };
     const response = await new Promise((resolve, reject) => {
-      const options = { method, headers, agent: false, timeout: this.#timeoutMs };
+      const options = { method, headers, agent: false, timeout: this.#timeoutMs + (body?.timeout_ms ?? 0) };
       const request = http.request(this.control + route, options, resolve);
       request.on("timeout", () => request.destroy(new Error("timed out")));
       request.on("error", (cause) => {

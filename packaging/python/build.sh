@@ -7,9 +7,14 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=$1 folder=$(realpath -m "$2")
 command -v python3 >/dev/null || { echo "python3 is missing: apt-get install python3" >&2; exit 1; }
 description=$("$here/../describe.sh" "$binary")
-read -r version arch glibc <<<"$description"
+read -r version arch oldest system <<<"$description"
 # By this tag, pip refuses the wheel on a machine that cannot load the binary.
-tag=py3-none-manylinux_${glibc/./_}_$arch
+case $system-$oldest in
+  linux-*) tag=py3-none-manylinux_${oldest/./_}_$arch ;;
+  macos-10.*) tag=py3-none-macosx_${oldest/./_}_$arch ;;
+  # From macOS 11 on, pip knows only tags with the minor version 0.
+  macos-*) tag=py3-none-macosx_${oldest%.*}_0_${arch/aarch64/arm64} ;;
+esac
 info=millrace-$version.dist-info wheel=millrace-$version-$tag.whl
 
 work=$(mktemp -d)
@@ -32,8 +37,8 @@ printf '%s\n' "Wheel-Version: 1.0" "Generator: millrace" "Root-Is-Purelib: false
 printf '%s\n' "[console_scripts]" "millrace = millrace.__main__:main" \
   "[pytest11]" "millrace = millrace.pytest_plugin" >"$info/entry_points.txt"
 
-mapfile -t files < <(find millrace "$info" -type f | LC_ALL=C sort)
-for file in "${files[@]}"; do
+files=$(find millrace "$info" -type f | LC_ALL=C sort)
+for file in $files; do
   hash=$(sha256sum "$file" | cut -c -64 | tr a-f A-F | basenc --base16 --decode | basenc --base64url)
   echo "$file,sha256=${hash%=},$(stat -c %s "$file")"
 done >"$info/RECORD"

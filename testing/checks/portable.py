@@ -57,7 +57,7 @@ def main(binaries: list[Path]) -> None:
     with tempfile.TemporaryDirectory(prefix="millrace-check-") as folder:
         programs: list[Path] = []
         for binary in binaries:
-            _, arch, glibc = run(ROOT / "packaging/describe.sh", binary).split()
+            _, arch, glibc, _ = run(ROOT / "packaging/describe.sh", binary).split()
             assert glibc == GLIBC, f"{binary} needs glibc {glibc}: build it with `cargo xtask package binary`"
             programs.append(launcher(binary, arch, Path(tempfile.mkdtemp(dir=folder))))
             exercise(programs[-1], programs[0])

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 __all__ = ["BINARY", "Broker", "Fault", "Millrace", "MillraceError"]
 
@@ -55,7 +55,7 @@ class Millrace:
     ) -> None:
         """Returns when the brokers are ready and the topics exist.
 
-        `topics` has each as `NAME` or `NAME:PARTITIONS`, or the numbers of partitions by name. `settings` has
+        `topics` has each as `NAME[:PARTITIONS[:compact]]`, or the numbers of partitions by name. `settings` has
         configuration keys. `strict` selects Kafka's limits, defaults and delays. `timeout` limits the start and each
         call, in seconds.
         """
@@ -136,17 +136,24 @@ class Millrace:
         *,
         api: str | None = None,
         topic: str | None = None,
+        partition: int | None = None,
+        group: str | None = None,
+        transactional_id: str | None = None,
         client: str | None = None,
         broker: int | None = None,
         count: int = 1,
         error: str | int | None = None,
         delay_ms: int | None = None,
     ) -> Fault:
-        """Hits the next `count` requests that match `api`, `topic`, `client` and `broker`, or all for -1."""
+        """Hits the next `count` requests that match all given fields from `api` to `broker`, or all for -1."""
         fields = {"api": api, "topic": topic, "client": client, "broker": broker}
+        fields |= {"partition": partition, "group": group, "transactional_id": transactional_id}
         fields |= {"action": action, "count": count, "error": error, "delay_ms": delay_ms}
-        body = json.dumps({name: value for name, value in fields.items() if value is not None})
-        return _fault(self._call("POST", "/faults", body))
+        return _fault(self._call("POST", "/faults", fields))
+
+    def wait_for_fault(self, id: int, *, hits: int = 1, timeout: float = 30) -> Fault:
+        """Returns the fault when it has hit `hits` requests. Raises `MillraceError` after `timeout` seconds."""
+        return _fault(self._call("POST", f"/faults/{id}/wait", {"hits": hits}, wait=timeout))
 
     def faults(self) -> list[Fault]:
         """Returns the faults, with their hits so far."""
@@ -168,11 +175,36 @@ class Millrace:
         """Returns when the broker runs again."""
         self._call("POST", f"/brokers/{id}/start")
 
-    def _call(self, method: str, route: str, body: str | None = None) -> Any:
+    def kill_broker(self, id: int) -> None:
+        """Ends the broker as a crash does. `start_broker` brings it back."""
+        self._call("POST", f"/brokers/{id}/kill")
+
+    def pause_broker(self, id: int) -> None:
+        """The broker keeps its connections, and answers nothing until `resume_broker`."""
+        self._call("POST", f"/brokers/{id}/pause")
+
+    def resume_broker(self, id: int) -> None:
+        """Lets a paused broker go on."""
+        self._call("POST", f"/brokers/{id}/resume")
+
+    def move_leader(self, topic: str, partition: int, broker: int | None = None) -> int:
+        """Moves the leadership to `broker`, by default to another in-sync replica. Returns the new leader's id."""
+        route = f"/topics/{quote(topic, safe='')}/partitions/{partition}/leader"
+        return int(self._call("POST", route, {"broker": broker})["leader"])
+
+    def wait_for_group(self, id: str, *, members: int | None = None, timeout: float = 30) -> None:
+        """Returns when the group is stable, with exactly `members` if given. Raises after `timeout` seconds."""
+        self._call("POST", f"/groups/{quote(id, safe='')}/wait", {"members": members}, wait=timeout)
+
+    def _call(self, method: str, route: str, fields: Mapping[str, object] = {}, wait: float | None = None) -> Any:
+        given = {name: value for name, value in fields.items() if value is not None}
+        if wait is not None:
+            given["timeout_ms"] = round(wait * 1000)
+        body = json.dumps(given) if given else None
         url = urlsplit(self.control)
         try:
             # Unlike urllib, this ignores the proxy of the environment.
-            with closing(http.client.HTTPConnection(url.netloc, timeout=self._timeout)) as connection:
+            with closing(http.client.HTTPConnection(url.netloc, timeout=self._timeout + (wait or 0))) as connection:
                 connection.request(method, url.path + route, body, {"content-type": "application/json"})
                 response = connection.getresponse()
                 answer = response.read().decode()
