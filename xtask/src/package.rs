@@ -1,5 +1,5 @@
 //! Builds the packages and their checksums: the binary with its symbols in a separate file, an archive of it, the
-//! Debian package, the image, the chart, the wheel and the npm package.
+//! Debian package, the image, the chart, and the packages for tests in Python, Node.js, Java and Go.
 
 use std::collections::BTreeSet;
 use std::env::consts::ARCH;
@@ -34,12 +34,16 @@ enum Kind {
     Chart,
     /// The Python wheel, with the pytest fixture.
     Wheel,
-    /// The npm package.
+    /// The npm package, and the optional one with its binary.
     Npm,
+    /// The jar with the JUnit extension; needs JDK 17 and Maven.
+    Jar,
+    /// The Go module for tests.
+    Go,
 }
 
 /// The packages that a machine can build for another architecture, because their scripts do not run the binary.
-const CROSS_KINDS: &[Kind] = &[Kind::Binary, Kind::Archive, Kind::Wheel, Kind::Npm];
+const CROSS_KINDS: &[Kind] = &[Kind::Binary, Kind::Archive, Kind::Wheel, Kind::Npm, Kind::Jar, Kind::Go];
 
 /// The options of `package`.
 #[derive(Debug, Args)]
@@ -64,7 +68,7 @@ pub(crate) struct Options {
 fn select<'a>(named: &'a [Kind], arch: &str) -> Result<&'a [Kind], String> {
     let possible = if arch == ARCH { Kind::value_variants() } else { CROSS_KINDS };
     if named.iter().any(|kind| !possible.contains(kind)) {
-        return Err(format!("for {arch}, this machine builds only binary, archive, wheel and npm"));
+        return Err(format!("for {arch}, this machine builds only binary, archive, wheel, npm, jar and go"));
     }
     Ok(if named.is_empty() { possible } else { named })
 }
@@ -90,6 +94,8 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         Kind::Chart => script::run(root, "packaging/helm/build.sh", &[folder]),
         Kind::Wheel => script::run(root, "packaging/python/build.sh", &[binary, folder]),
         Kind::Npm => script::run(root, "packaging/npm/build.sh", &[binary, folder]),
+        Kind::Jar => script::run(root, "packaging/java/build.sh", &[binary, folder]),
+        Kind::Go => script::run(root, "packaging/go/build.sh", &[binary, folder]),
     };
     all_passed(kinds.iter().map(build))?;
     write_sums(&root.join(&output), &earlier).map_err(|error| format!("cannot write {output}/{SUMS}: {error}"))
