@@ -4,7 +4,8 @@ const assert = require("node:assert/strict");
 const { spawnSync } = require("node:child_process");
 const { existsSync } = require("node:fs");
 const { test } = require("node:test");
-const { Millrace, MillraceError } = require("millrace");
+const { Kafka } = require("kafkajs");
+const { BINARY, Millrace, MillraceError } = require("millrace");
 
 test("a broker returns at its address", async () => {
   const millrace = await Millrace.start({ brokers: 3, topics: { orders: 2 } });
@@ -42,4 +43,35 @@ test("a failed start names its cause", async () => {
   await assert.rejects(Millrace.start({ binary: "./missing" }), /missing/);
   // @ts-expect-error The types refuse it too.
   await assert.rejects(Millrace.start({ topic: "orders" }), /unknown option topic/);
+});
+
+test("a leader moves, and a paused or killed broker does not answer", async (t) => {
+  const millrace = await Millrace.start({ brokers: 3, topics: "orders:1", settings: { "node.id": 0 } });
+  t.after(() => millrace.stop());
+  const list = ["topic", "list", "--bootstrap", millrace.brokers[0].kafka];
+  const answers = (seconds = 1) => spawnSync(BINARY, [...list, `--timeout=${seconds}`]).status === 0;
+  assert.equal(await millrace.moveLeader("orders", 0, 0), 0);
+  assert.notEqual(await millrace.moveLeader("orders", 0), 0);
+  await millrace.pauseBroker(0);
+  assert.equal(answers(), false);
+  await millrace.resumeBroker(0);
+  assert.equal(answers(60), true);
+  await millrace.killBroker(0);
+  assert.equal(answers(), false);
+});
+
+test("waits end with their events", async (t) => {
+  const millrace = await Millrace.start({ topics: "orders" });
+  const groupId = "a b/c";
+  const consumer = new Kafka({ brokers: millrace.bootstrapServers }).consumer({ groupId, maxWaitTimeInMs: 100 });
+  t.after(() => consumer.disconnect().finally(() => millrace.stop()));
+  const missed = await millrace.addFault({ action: "error", transactionalId: "nobody" });
+  const { id } = await millrace.addFault({ action: "delay", api: "JoinGroup", group: groupId, delayMs: 5 });
+  await consumer.subscribe({ topic: "orders" });
+  await consumer.run({ eachMessage: async () => {} });
+  assert.equal((await millrace.waitForFault(id)).hits, 1);
+  await millrace.waitForGroup(groupId, { members: 1 });
+  await assert.rejects(millrace.waitForGroup(groupId, { members: 2, timeoutMs: 50 }), /504/);
+  await assert.rejects(millrace.waitForFault(id, { hits: 2, timeoutMs: 50 }), /504/);
+  await assert.rejects(millrace.waitForFault(missed.id, { timeoutMs: 50 }), /504/);
 });

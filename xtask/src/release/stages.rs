@@ -157,7 +157,7 @@ pub(crate) enum Acceptance {
     Engine,
     /// Install, scale and upgrade the Helm chart against a real API server.
     Chart,
-    /// Install the wheel and the npm package, and run the manual's examples.
+    /// Install the packages for Python, Node.js, Java and Go, and run the manual's examples.
     Wrappers,
     /// Run the binary on glibc 2.17, and under QEMU that of `package --arch`, if it was built.
     Portable,
