@@ -72,6 +72,6 @@ test("waits end with their events", async (t) => {
   assert.equal((await millrace.waitForFault(id)).hits, 1);
   await millrace.waitForGroup(groupId, { members: 1 });
   await assert.rejects(millrace.waitForGroup(groupId, { members: 2, timeoutMs: 50 }), /504/);
-  await assert.rejects(millrace.waitForFault(id, { hits: 2, timeoutMs: 50 }), /504/);
+  await assert.rejects(millrace.waitForFault(id, { hits: 2 }), /never gets 2/);
   await assert.rejects(millrace.waitForFault(missed.id, { timeoutMs: 50 }), /504/);
 });

@@ -76,11 +76,15 @@ def test_waits_end_with_their_events(millrace: Millrace) -> None:
     with closing(Consumer({"bootstrap.servers": millrace.bootstrap, "group.id": group})) as consumer:
         consumer.subscribe(["orders"])
         millrace.wait_for_group(group, members=1)
+        # The consumer takes its partitions, and begins to fetch, only in a poll.
+        assert any(consumer.poll(0.1) or consumer.assignment() for _ in range(600))
         assert millrace.wait_for_fault(fault.id).hits == 1
         with pytest.raises(MillraceError, match="504"):
             millrace.wait_for_group(group, members=2, timeout=0.05)
     with pytest.raises(MillraceError, match="504"):
-        millrace.wait_for_fault(fault.id, hits=2, timeout=0.05)
+        millrace.wait_for_fault(missed[0].id, timeout=0.05)
+    with pytest.raises(MillraceError, match="never gets 2"):
+        millrace.wait_for_fault(fault.id, hits=2)
     assert millrace.faults()[:3] == missed
 
 
