@@ -30,6 +30,9 @@ impl Kafka {
                 if self.produce_error != 0 {
                     return row.with_error_code(self.produce_error);
                 }
+                if self.topics.iter().all(|known| known.name != topic.name.as_str()) {
+                    return row.with_error_code(ErrorCode::UnknownTopicOrPartition.code());
+                }
                 let batch = data.records.as_ref().expect("records");
                 let forgets_batches = self.forgets_batches;
                 let takes_any = self.takes_any_first_sequence;
