@@ -282,13 +282,13 @@ mod tests {
         response
     }
 
-    /// Returns the threads and the open files of this process.
+    /// Returns the open files of this process, and its threads but those of tests, which have their test's path as name.
     fn resources() -> [Vec<String>; 2] {
         let list = |folder| std::fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path());
         let threads = list("/proc/self/task").filter_map(|task| std::fs::read_to_string(task.join("comm")).ok());
         let files = list("/proc/self/fd").filter_map(|fd| std::fs::read_link(fd).ok());
         [
-            threads.collect(),
+            threads.filter(|name| !name.contains("::")).collect(),
             files
                 .map(|file| file.display().to_string())
                 .filter(|file| file.starts_with('/') && !file.starts_with("/proc"))
@@ -296,7 +296,7 @@ mod tests {
         ]
     }
 
-    /// This is the only test of its program, since it counts the threads of the process.
+    /// This is the only test of its program that starts brokers, since it counts the threads of the process.
     #[tokio::test]
     async fn brokers_run_side_by_side_and_leave_nothing_behind() {
         let before = resources();
