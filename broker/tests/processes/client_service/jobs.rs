@@ -69,7 +69,8 @@ async fn run_renews_a_slow_job_repeats_a_failed_one_and_rejects_a_bad_one() {
 
 #[tokio::test]
 async fn a_stop_waits_for_a_long_job_unless_its_timeout_is_shorter() {
-    for (config, is_awaited) in [(RunConfig::default(), true), (RunConfig::default().stop_timeout(ms(50)), false)] {
+    let patient = RunConfig::default().timeout(Duration::from_secs(60));
+    for (config, is_awaited) in [(patient, true), (patient.stop_timeout(ms(50)), false)] {
         let stage = queue(1).await;
         let steps = &Mutex::new(Vec::new());
         let stop = until(async || !steps.lock().unwrap().is_empty());
