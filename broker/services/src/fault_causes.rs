@@ -9,7 +9,7 @@ use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{self as m, ApiKey, GroupId};
 use millrace_host::text;
-use millrace_node::fault::{Aftermath, Cause, Faults, Sender};
+use millrace_node::fault::{Aftermath, Cause, ErrorCode, Faults, Sender};
 
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
@@ -20,6 +20,8 @@ use crate::lag::coordinators;
 const LEAVING: i32 = -1;
 /// The timeouts of the member that begins a rebalance. They are Java's, which a test's brokers must admit.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
+/// The timeout of the producer that fences another. It begins no transaction, so every broker admits the least one.
+const TRANSACTION_TIMEOUT_MS: i32 = 1;
 const INTERVAL: Duration = Duration::from_millis(2);
 
 /// Serves the causes for this broker's requests, until it stops.
@@ -42,11 +44,26 @@ async fn bring_about(broker: &Caller, cause: &Cause) -> Result<(), ServiceError>
         (Aftermath::Rebalance, Some(group), _) => rebalance(broker, group).await,
         (Aftermath::ProducerFenced, _, Some(id)) => match abort_transaction(broker.clone(), id.clone()).await {
             // The request would have begun the transaction.
-            Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(()),
+            Err(error) if error.status() == StatusCode::NOT_FOUND => fence(broker, id).await,
             aborted => aborted,
         },
         // The sender is no member, or has no transactional id.
         _ => Ok(()),
+    }
+}
+
+/// Gives a further epoch to a transactional id that has no open transaction.
+async fn fence(broker: &Caller, id: &str) -> Result<(), ServiceError> {
+    let to = coordinators::of_transaction(broker, id).await?;
+    let request = m::InitProducerIdRequest::default()
+        .with_transactional_id(Some(m::TransactionalId(text(id))))
+        .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
+    loop {
+        match broker.ask(to, &request, 4).await?.error_code {
+            // The markers of the last transaction are still on their way.
+            code if code == ErrorCode::ConcurrentTransactions.code() => broker.host.sleep(INTERVAL).await,
+            code => return ServiceError::check(code, None),
+        }
     }
 }
 

@@ -84,6 +84,10 @@ const SCENES: [Row; 7] = [
     (accept_job, &[E::InvalidShareSessionEpoch, E::InvalidRecordState], &[]),
 ];
 
+/// The scene, the error, and the code that a real broker sends instead in that version of the response.
+const TRANSLATED: [(usize, E, E); 2] =
+    [(0, E::TransactionAbortable, E::InvalidTxnState), (1, E::CoordinatorLoadInProgress, E::None)];
+
 impl Stage {
     fn start() -> Self {
         let mut command = program();
@@ -266,6 +270,21 @@ fn accept_job(stage: &mut Stage, name: &str, cause: Cause) -> (i16, String) {
 }
 
 #[test]
+fn an_injected_fencing_fences_a_producer_whose_transaction_has_not_begun() {
+    let mut stage = Stage::start();
+    let id = TransactionalId(text("early"));
+    let init = m::InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+    let init = init.with_transaction_timeout_ms(600_000);
+    let own = until("an epoch", || Some(stage.client.call(&init, 4)).filter(|it| it.error_code == 0));
+    let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(id).with_group_id(GroupId(text("g")));
+    let add = add.with_producer_id(own.producer_id).with_producer_epoch(own.producer_epoch);
+    let mut producer = stage.sender("AddOffsetsToTxn", Cause::Injected(E::ProducerFenced));
+    for _ in 0..2 {
+        assert_eq!(producer.call(&add, 3).error_code, E::ProducerFenced.code());
+    }
+}
+
+#[test]
 fn every_injected_error_leaves_what_the_real_error_leaves() {
     let mut stage = Stage::start();
     let every = (-1..=255).map(E::from_code).zip(-1..).filter(|(error, code)| error.code() == *code && *code != 0);
@@ -284,7 +303,8 @@ fn every_injected_error_leaves_what_the_real_error_leaves() {
             let model = alike.iter().find(|(other, _)| other == error).map_or(*error, |(_, model)| *model);
             let (_, expected) = left.iter().find(|(real, _)| *real == model).unwrap_or(&left[0]);
             let found = scene(&mut stage, &format!("injected-{at}-{}", error.code()), Cause::Injected(*error));
-            if found != (error.code(), expected.clone()) {
+            let translated = TRANSLATED.iter().find(|(scene, from, _)| *scene == at && from == error);
+            if found != (translated.map_or(*error, |(_, _, to)| *to).code(), expected.clone()) {
                 wrong.push(format!("scene {at}, {error:?}: {found:?} instead of {expected}"));
             }
         }

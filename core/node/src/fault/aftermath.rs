@@ -24,8 +24,10 @@ pub enum Aftermath {
 }
 
 /// The requests whose change goes on after their wait for it has timed out.
-const CHANGES: [ApiKey; 22] = [
+const CHANGES: [ApiKey; 24] = [
     ApiKey::Produce,
+    ApiKey::InitProducerId,
+    ApiKey::LeaveGroup,
     ApiKey::OffsetCommit,
     ApiKey::OffsetDelete,
     ApiKey::DeleteGroups,
@@ -83,6 +85,22 @@ impl Aftermath {
             _ => Self::Nothing,
         }
     }
+}
+
+/// Whether `error` concerns the sender or its coordinator, so that a real broker refuses all partitions with it.
+pub(crate) fn concerns_sender(api: ApiKey, error: ErrorCode) -> bool {
+    use ErrorCode as E;
+    let has_cause = !matches!(Aftermath::of(api, error), Aftermath::Nothing | Aftermath::CarriedOut);
+    let is_of_coordinator = matches!(
+        error,
+        E::NotCoordinator
+            | E::CoordinatorNotAvailable
+            | E::CoordinatorLoadInProgress
+            | E::StaleMemberEpoch
+            | E::FencedMemberEpoch
+            | E::GroupAuthorizationFailed
+    );
+    matches!(api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit) && (has_cause || is_of_coordinator)
 }
 
 /// The ids by which a request names its sender.

@@ -309,8 +309,9 @@ pub(crate) enum Part<'a> {
 
 impl InjectedError {
     /// Returns `None` if no part is refused.
-    pub(crate) fn new(code: ErrorCode, status: &FaultStatus, is_inverted: bool) -> Option<Self> {
-        let topic = status.fault.topic.clone().map(|topic| (topic, status.selection.partition));
+    pub(crate) fn new(api: ApiKey, code: ErrorCode, status: &FaultStatus, is_inverted: bool) -> Option<Self> {
+        let topic = if aftermath::concerns_sender(api, code) { None } else { status.fault.topic.clone() };
+        let topic = topic.map(|topic| (topic, status.selection.partition));
         let group = status.selection.group.clone();
         (!is_inverted || topic.is_some() || group.is_some()).then_some(Self { code, topic, group, is_inverted })
     }
@@ -336,6 +337,20 @@ impl InjectedError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_of_the_member_refuses_the_partitions_that_its_fault_does_not_select() {
+        let other_partition = |code| {
+            let fault = Fault { topic: Some("t".to_owned()), ..Fault::once(ApiKey::OffsetCommit, Action::Error(code)) };
+            let selection = Selection { partition: Some(1), ..Selection::default() };
+            let status = Faults::default().add_selected(fault, selection).unwrap();
+            InjectedError::new(ApiKey::OffsetCommit, code, &status, false).unwrap().check(Part::Partition("t", 0))
+        };
+        assert_eq!(other_partition(ErrorCode::OffsetMetadataTooLarge), Ok(()));
+        for code in [ErrorCode::RebalanceInProgress, ErrorCode::NotCoordinator] {
+            assert_eq!(other_partition(code), Err(code));
+        }
+    }
 
     #[test]
     fn a_fault_for_a_login_is_refused() {

@@ -96,7 +96,7 @@ impl Connection {
         }
         if let Action::Error(code) = status.fault.action {
             let is_inverted = matches!(injector.stage, Stage::FirstRun(_));
-            self.state.injected = InjectedError::new(code, status, is_inverted).map(Box::new);
+            self.state.injected = InjectedError::new(request.api.key, code, status, is_inverted).map(Box::new);
         }
         Ok(injector.deadline == Instant::NEVER)
     }
