@@ -3,11 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use crate::results::{Outcome, Record, Results};
-use crate::{cargo, docs, git, licences, script, seeds, tidy};
-
-/// The name of the gate among the results.
-pub(crate) const GATE: &str = "gate";
+use crate::{cargo, docs, licences, script, seeds, tidy};
 
 /// Crates that may not depend on any of [`IMPURE_DEPENDENCIES`], directly or indirectly.
 const PURE_CRATES: &[&str] = &[
@@ -32,21 +28,6 @@ const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio"
 /// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace`, the sweeps and the fresh seeds,
 /// for a caller that runs them separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
-    let clean_commit = || git::head(root).ok().filter(|_| git::is_clean(root, &["."]) == Ok(true));
-    let start = Instant::now();
-    let subject = clean_commit();
-    let result = checks(root, skip_tests);
-    if !skip_tests && subject.is_some() && subject == clean_commit() {
-        let outcome = if result.is_ok() { Outcome::Passed } else { Outcome::Failed };
-        let record = Record { step: GATE.to_owned(), subject, outcome, amount: 1, time: start.elapsed() };
-        if let Err(why) = Results::read(root).and_then(|mut results| results.record(record)) {
-            eprintln!("`release-check` will not know this result: {why}");
-        }
-    }
-    result
-}
-
-fn checks(root: &Path, skip_tests: bool) -> Result<(), String> {
     form(root)?;
     // The linters mostly download, so they run beside the compiler.
     let (linters, clippy) = together(|| step("linters", || lint(root)), || clippy(root));

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::files::{append, read};
 use crate::git::{self, FAILURES};
-use crate::results::{append, read};
 
 /// The name of the local copy.
 const LOCAL: &str = "failures.toml";

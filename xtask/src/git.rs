@@ -34,11 +34,6 @@ pub(crate) fn is_clean(root: &Path, paths: &[&str]) -> Result<bool, String> {
     Ok(output(root, &[&status, paths].concat())?.is_empty())
 }
 
-/// Returns a hash of the contents of `paths`, which a rebase does not change. None if they have uncommitted changes.
-pub(crate) fn fingerprint(root: &Path, paths: &[&str]) -> Result<Option<String>, String> {
-    is_clean(root, paths)?.then(|| hash(root, "HEAD", paths)).transpose()
-}
-
 /// Returns a hash of the tracked files of [`CODE`] with their uncommitted changes.
 pub(crate) fn code_hash(root: &Path) -> Result<String, String> {
     let changed = output(root, &["stash", "create"])?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use crate::{cargo, git, limit, results, spdx};
+use crate::{cargo, files, git, limit, spdx};
 
 /// The longest wait for the database of advisories. A closed network may drop the packets without an answer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -96,7 +96,7 @@ pub(crate) fn advisories(root: &Path) -> Result<Advisories, String> {
         // The note outlasts a failure, so that a later run without the database does not hide it.
         let note = git::local_file(root, ADVISORY_NOTE);
         if let Err(error) = cargo::run(root, &["deny", "check", "advisories"], &[]) {
-            note.and_then(|note| results::append(&note, &format!("{error}\n")))?;
+            note.and_then(|note| files::append(&note, &format!("{error}\n")))?;
             return Err(error);
         }
         let _absent = note.map(fs::remove_file);

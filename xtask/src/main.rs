@@ -8,6 +8,7 @@ mod ci;
 mod crates;
 mod docs;
 mod failures;
+mod files;
 mod git;
 mod licences;
 mod limit;
@@ -15,7 +16,6 @@ mod mutations;
 mod package;
 mod programs;
 mod release;
-mod results;
 mod script;
 mod seeds;
 mod sim;
@@ -28,8 +28,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-
-use crate::release::{search, stages};
 
 /// Gate, form checks and generated documents of Millrace.
 #[derive(Parser)]
@@ -49,13 +47,7 @@ enum Command {
     },
     /// Lint a change, and run the tests of its crates, some seeds and some tests of real processes.
     Test(change::Options),
-    /// Search for faults with new seeds, fuzzing, mutations and the ignored tests. The results accumulate.
-    Search(search::Options),
-    /// Run the long checks of a release candidate, unless they have passed since their subject last changed.
-    Candidate(stages::Options<stages::Candidate>),
-    /// Check the packaged binary of this commit with outside tools. Skips the parts that it has passed.
-    Acceptance(stages::Options<stages::Acceptance>),
-    /// Say whether this commit can be released, or what is missing. Runs only the pins of failures, and cargo-deny.
+    /// Run all checks that a release must pass, or some of them. Takes about two hours.
     ReleaseCheck(release::Options),
     /// Run the sweeps of the simulator and its newest stored seeds, in the profile `sim`. `ci` includes this.
     Sweeps,
@@ -95,9 +87,6 @@ fn main() -> ExitCode {
     let result = match arguments.command {
         Command::Ci { skip_tests } => ci::run(&root, skip_tests),
         Command::Test(options) => ci::step("the change", || change::run(&root, &options)),
-        Command::Search(options) => search::run(&root, &options),
-        Command::Candidate(options) => stages::run(&root, &options),
-        Command::Acceptance(options) => stages::run(&root, &options),
         Command::ReleaseCheck(options) => release::run(&root, &options),
         Command::Sweeps => seeds::sweeps(&root),
         Command::FreshSeeds { seeds } => seeds::few(&root, seeds),

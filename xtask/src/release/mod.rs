@@ -1,83 +1,172 @@
-//! The stages before a release, and the verdict on their results.
+//! `cargo xtask release-check`: runs the parts of the check in turn, and says whether the commit can be released.
 
+mod parts;
 mod pins;
-pub(crate) mod search;
 mod searches;
-pub(crate) mod stages;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
+use self::parts::Part;
+use crate::ci::step;
+use crate::failures::{self, Failed, Failure};
 use crate::git::{self, FAILURES};
 use crate::licences::{self, Advisories};
-use crate::results::{Outcome, Results};
-use crate::{ci, failures, package};
-use stages::{Acceptance, Candidate, Checkout};
+use crate::{limit, package};
 
 /// The options of `release-check`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The binary that is to be released [default: target/package/millrace].
+    /// Run only these parts, and give no verdict on the release.
+    #[arg(value_enum)]
+    parts: Vec<Part>,
+    /// Also run the long parts, soak for 55 minutes, and search ten times as long.
+    #[arg(long)]
+    long: bool,
+    /// The binary, which must be of this commit [default: a new one, as `cargo xtask package` builds it].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 }
 
-/// Prints the state of each step. Fails unless the release has all that it needs.
-pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
-    let results = Results::read(root)?;
-    let built = Some(root.join(package::FOLDER).join("millrace")).filter(|binary| binary.exists());
-    let binary = options.binary.as_deref().map(|binary| package::program(root, Some(binary))).transpose()?.or(built);
-    let checkout = Checkout { root, binary };
-    let mut missing = Vec::new();
-    if !git::is_clean(root, &["."])? {
-        missing.push("the checkout has uncommitted changes".to_owned());
-    }
-    if !report(ci::GATE, results.last(ci::GATE, Some(&git::head(root)?))) {
-        missing.push("the gate has not passed on this commit: cargo xtask ci".to_owned());
-    }
-    let all = searches::all(root)?;
-    let lacking = all.iter().filter(|search| !search.report(&results)).count();
-    searches::report_time(&all, &results);
-    if lacking > 0 {
-        missing.push(format!("{lacking} searches have not run enough: cargo xtask search"));
-    }
-    for (stage, parts) in [stages::parts::<Candidate>(), stages::parts::<Acceptance>()] {
-        let lacking = checkout.report(&parts, &results)?;
-        if lacking > 0 {
-            missing.push(format!("{lacking} parts have not passed: cargo xtask {stage}"));
-        }
-    }
-    let mut open = 0;
-    for failure in failures::known(root)? {
-        if let Err(why) = pins::check(&checkout, &results, &failure) {
-            println!("open failure: {}: {why}\n  {}\n  {}", failure.step, failure.what, failure.repeat);
-            failure.list(root)?;
-            open += 1;
-        }
-    }
-    if open > 0 {
-        missing.push(format!("{FAILURES} has open failures: {open}"));
-    }
-    let advisories = licences::advisories(root).inspect_err(|why| missing.push(why.clone()));
-    if advisories == Ok(Advisories::NotRun) && licences::has_open_advisory(root)? {
-        missing.push("the last check of advisories that could run has failed".to_owned());
-    }
-    if !missing.is_empty() {
-        return Err(format!("the release is blocked\n  {}", missing.join("\n  ")));
-    }
-    let but = if advisories == Ok(Advisories::Passed) { "" } else { ", but the check of advisories was not run" };
-    println!("this commit can be released{but}");
-    Ok(())
+/// How a part has ended. Only the first is a success.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Passed,
+    Failed,
+    /// The machine lacks a tool or a right, or the user has pressed Ctrl-C.
+    NotRun,
 }
 
-/// Prints the row of a step, and returns whether it has passed.
-fn report(step: &str, outcome: Option<Outcome>) -> bool {
-    let state = match outcome {
-        Some(Outcome::Passed) => "passed",
-        Some(Outcome::Failed) => "FAILED",
-        Some(Outcome::Interrupted) | None => "not run",
-    };
-    println!("{state:<8} {step}");
-    outcome == Some(Outcome::Passed)
+/// One run of the check.
+struct Run<'a> {
+    root: &'a Path,
+    commit: String,
+    binary: Option<PathBuf>,
+    is_long: bool,
+    /// Set by Ctrl-C, which also ends the running programs.
+    is_interrupted: Arc<AtomicBool>,
+}
+
+/// Runs the selected parts, also after one has failed. Fails unless all have passed, and no failure is open.
+pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
+    let is_whole = options.parts.is_empty();
+    if is_whole && !git::is_clean(root, &["."])? {
+        return Err("the release is blocked: the checkout has uncommitted changes".to_owned());
+    }
+    let parts = if is_whole { needed(&failures::known(root)?, options.long) } else { options.parts.clone() };
+    let commit = git::head(root)?;
+    let needs_binary = parts.iter().any(|part| part.uses_binary());
+    let binary = needs_binary.then(|| package::program(root, options.binary.as_deref())).transpose()?;
+    if is_whole {
+        binary.iter().try_for_each(|binary| is_of(binary, &commit))?;
+    }
+    let run = Run { root, commit, binary, is_long: options.long, is_interrupted: limit::catch_interrupt()? };
+    let rows: Vec<_> = parts.into_iter().map(|part| (part, run.timed(part))).collect();
+    report(&rows);
+    let passed: Vec<Part> = rows.iter().filter(|(_, (it, _))| *it == Outcome::Passed).map(|(part, _)| *part).collect();
+    let lacking = rows.len() - passed.len();
+    let obstacles = Vec::from_iter((lacking > 0).then(|| format!("{lacking} of {} parts have not passed", rows.len())));
+    if is_whole {
+        return run.verdict(&passed, obstacles);
+    }
+    obstacles.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Returns the parts that a release needs. A long one is among them while it pins a failure.
+fn needed(failures: &[Failure], is_long: bool) -> Vec<Part> {
+    let pins = |part: Part| failures.iter().any(|failure| pins::part(failure) == Some(part));
+    Part::value_variants().iter().copied().filter(|part| is_long || !part.is_long() || pins(*part)).collect()
+}
+
+/// Fails unless `binary` was built from `commit`, without changes.
+fn is_of(binary: &Path, commit: &str) -> Result<(), String> {
+    let output = Command::new(binary).arg("--version").output();
+    let output = output.map_err(|error| format!("cannot start {}: {error}", binary.display()))?;
+    match String::from_utf8_lossy(&output.stdout).trim() {
+        version if version.ends_with(&format!(" (commit {commit})")) => Ok(()),
+        version => Err(format!("{} is `{version}`, but the commit under check is {commit}", binary.display())),
+    }
+}
+
+fn report(rows: &[(Part, (Outcome, Duration))]) {
+    println!();
+    for (part, (outcome, time)) in rows {
+        let state = match outcome {
+            Outcome::Passed => "passed",
+            Outcome::Failed => "FAILED",
+            Outcome::NotRun => "not run",
+        };
+        println!("{state:<8} {:<13} {:>5} s", part.name(), time.as_secs());
+    }
+    let total: Duration = rows.iter().map(|(_, (_, time))| *time).sum();
+    println!("all parts: {} min", total.as_secs() / 60);
+}
+
+impl Run<'_> {
+    fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Ordering::SeqCst)
+    }
+
+    fn timed(&self, part: Part) -> (Outcome, Duration) {
+        let start = Instant::now();
+        let mut outcome = Outcome::NotRun;
+        if self.is_interrupted() {
+            return (outcome, Duration::ZERO);
+        }
+        let ran = step(&part.name(), || {
+            let checked = part.run(self)?;
+            outcome = match (&checked, self.is_interrupted()) {
+                (_, true) => Outcome::NotRun,
+                (Ok(()), false) => Outcome::Passed,
+                (Err(_), false) => Outcome::Failed,
+            };
+            checked
+        });
+        ran.unwrap_or_else(|why| eprintln!("{why}"));
+        (outcome, start.elapsed())
+    }
+
+    /// Adds the findings of `step` to the open failures, since a second run could pass by luck. Returns them in words.
+    fn record(&self, step: &str, failed: Failed) -> String {
+        let words = |failure: Failure| match failure.record(self.root) {
+            Ok(()) => failure.what,
+            Err(why) => format!("{}; {why}", failure.what),
+        };
+        let failures = failed.failures(step, &self.commit, self.is_interrupted());
+        format!("{step}: {}", failures.into_iter().map(words).collect::<Vec<_>>().join("; "))
+    }
+
+    /// Checks the pins, the checkout and the advisories. `obstacles` are those that the parts have shown.
+    fn verdict(&self, passed: &[Part], mut obstacles: Vec<String>) -> Result<(), String> {
+        let root = self.root;
+        if git::head(root)? != self.commit || !git::is_clean(root, &["."])? {
+            obstacles.push("the checkout has changed during the check".to_owned());
+        }
+        let mut open = 0;
+        for failure in failures::known(root)? {
+            if let Err(why) = pins::check(root, passed, &failure) {
+                println!("open failure: {}: {why}\n  {}\n  {}", failure.step, failure.what, failure.repeat);
+                failure.list(root)?;
+                open += 1;
+            }
+        }
+        if open > 0 {
+            obstacles.push(format!("{FAILURES} has open failures: {open}"));
+        }
+        let advisories = licences::advisories(root).inspect_err(|why| obstacles.push(why.clone()));
+        if advisories == Ok(Advisories::NotRun) && licences::has_open_advisory(root)? {
+            obstacles.push("the last check of advisories that could run has failed".to_owned());
+        }
+        if !obstacles.is_empty() {
+            return Err(format!("the release is blocked\n  {}", obstacles.join("\n  ")));
+        }
+        let but = if advisories == Ok(Advisories::Passed) { "" } else { ", but the check of advisories was not run" };
+        println!("this commit can be released{but}");
+        Ok(())
+    }
 }

@@ -6,23 +6,29 @@
 //!   line, and the seed passes.
 //! - `test raft tests::pace::NAME`: the crate has this test, and it passes without a skip. If the failure came
 //!   from a seed, that seed must pass too.
-//! - `check deb`: `deb` is the part that failed, and it has passed on the present code. Use this form if the part
+//! - `check deb`: `deb` is the part that failed, and it has passed in the same run. Use this form if the part
 //!   itself serves as the regression test, or if the bug was in the part's script.
 
 use std::path::Path;
 
-use super::stages::Checkout;
+use clap::ValueEnum;
+
+use super::parts::Part;
 use crate::crates::Crates;
 use crate::failures::Failure;
 use crate::programs::{Job, Programs};
-use crate::results::{self, Outcome, Results};
-use crate::{git, seeds};
+use crate::{files, git, seeds};
 
 const STORED_SEEDS: &str = "testing/sim/seeds";
 
+/// Returns the part that has failed, if it is its own pin.
+pub(super) fn part(failure: &Failure) -> Option<Part> {
+    let is_own_pin = failure.pin.split_whitespace().eq(["check", &failure.step]);
+    is_own_pin.then(|| Part::from_str(&failure.step, false).ok()).flatten()
+}
+
 /// Fails with the reason why `failure` is still open.
-pub(super) fn check(checkout: &Checkout, results: &Results, failure: &Failure) -> Result<(), String> {
-    let root = checkout.root;
+pub(super) fn check(root: &Path, passed: &[Part], failure: &Failure) -> Result<(), String> {
     let words: Vec<&str> = failure.pin.split_whitespace().collect();
     if words.is_empty() {
         return Err("it has no pin".to_owned());
@@ -39,7 +45,7 @@ pub(super) fn check(checkout: &Checkout, results: &Results, failure: &Failure) -
             // The test may cover only a part of the fault.
             seeds::repeated(&failure.repeat).map_or(Ok(()), |arguments| simulate(root, arguments))
         }
-        ["check", part] if part == failure.step && checkout.outcome(part, results)? == Some(Outcome::Passed) => Ok(()),
+        ["check", _] if part(failure).is_some_and(|part| passed.contains(&part)) => Ok(()),
         ["check", part] => Err(format!("`{part}` is not the failed part, or has not passed since the fix")),
         _ => Err("a pin is `seed LINE`, `test CRATE NAME` or `check PART`".to_owned()),
     }
@@ -51,7 +57,7 @@ fn seed(root: &Path, line: &[&str], failure: &Failure) -> Result<(), String> {
     let is_meant =
         |stored: &str| stored.split('#').next().unwrap_or_default().split_whitespace().eq(line.iter().copied());
     for file in git::output(root, &["ls-files", "--", STORED_SEEDS])?.lines() {
-        if results::read(&root.join(file))?.lines().any(is_meant) {
+        if files::read(&root.join(file))?.lines().any(is_meant) {
             return simulate(root, &arguments);
         }
     }

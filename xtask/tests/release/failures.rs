@@ -21,15 +21,15 @@ fn pin(project: &Project, pin: &str) {
 
 #[test]
 fn a_planted_failing_seed_blocks_the_release_after_a_commit_of_documents_and_a_rerun() {
-    let project = with_failed_seed("search seeds --seeds 200");
+    let project = with_failed_seed("release-check seeds");
     project.change("docs/page.md", "new");
-    project.passes("search seeds --seeds 200");
-    let printed = project.fails(&project.pass_all_stages(), "seed 55 violates order");
+    project.passes("release-check seeds");
+    let printed = project.fails(&project.whole(), "seed 55 violates order");
     assert!(printed.ends_with(&format!("the release is blocked\n  {BLOCKED}\n")), "{printed}");
 
     project.write("testing/sim/seeds/keys.txt", "keys 55 # planted\n");
     pin(&project, "seed keys 55");
-    let verdict = project.pass_all_stages();
+    let verdict = project.whole();
     assert!(project.passes(&verdict).contains("can be released, but the check of advisories was not run"));
     project.set("planted", "");
     project.fails(&verdict, "the seed still fails");
@@ -40,47 +40,50 @@ fn the_fresh_seeds_of_the_gate_write_only_a_failure() {
     let project = Project::new();
     project.passes("fresh-seeds");
     assert!(project.git("status --porcelain").is_empty() && !project.root.join(".git/xtask").exists());
-    with_failed_seed("fresh-seeds").fails("release-check", BLOCKED);
+    let project = with_failed_seed("fresh-seeds");
+    project.commit();
+    project.fails(&project.whole(), BLOCKED);
 }
 
 #[test]
 fn an_entry_that_was_never_committed_returns() {
-    let project = with_failed_seed("search seeds");
+    let project = with_failed_seed("release-check seeds");
     project.git("reset --hard");
     project.git("clean -dxf");
-    project.fails("release-check", BLOCKED);
+    project.fails(&project.whole(), BLOCKED);
     assert!(project.read(LIST).contains("--seed 55"));
 }
 
 #[test]
 fn a_reverted_entry_returns_in_a_clone_without_local_results() {
-    let project = with_failed_seed("search seeds");
+    let project = with_failed_seed("release-check seeds");
     project.change(LIST, &format!("{}[[failure]]\na typing error", project.read(LIST)));
     project.git("revert --no-edit HEAD");
     std::fs::remove_dir_all(project.root.join(".git/xtask")).unwrap();
-    project.fails("release-check", BLOCKED);
+    project.fails(&project.whole(), BLOCKED);
     assert!(project.read(LIST).contains("--seed 55"));
 
+    project.commit();
     project.write(".git/shallow", &format!("{}\n", project.git("rev-parse HEAD")));
-    project.fails("release-check", "a shallow clone");
+    project.fails(&project.whole(), "a shallow clone");
 }
 
 #[test]
 fn an_entry_that_a_merge_has_dropped_returns() {
-    let project = with_failed_seed("search seeds");
+    let project = with_failed_seed("release-check seeds");
     project.git("switch --create side");
     project.commit();
     project.git("switch -");
     project.git("merge --strategy ours --no-ff --no-edit side");
     std::fs::remove_dir_all(project.root.join(".git/xtask")).unwrap();
-    project.fails("release-check", BLOCKED);
+    project.fails(&project.whole(), BLOCKED);
 }
 
 #[test]
 fn a_pin_must_exist_and_pass_and_follow_a_change_of_the_code() {
-    let project = with_failed_seed("search seeds");
+    let project = with_failed_seed("release-check seeds");
     pin(&project, "test raft a::pinned");
-    project.fails("release-check", "no change of the code is committed");
+    project.fails(&project.whole(), "no change of the code is committed");
     project.change("testing/sim/seeds/keys.txt", "keys 555\n# keys 55\n");
     for (wrong, why) in [
         ("seed keys 55", "the seed is not stored"),
@@ -90,15 +93,16 @@ fn a_pin_must_exist_and_pass_and_follow_a_change_of_the_code() {
         ("fixed", "a pin is"),
     ] {
         pin(&project, wrong);
-        assert!(project.fails("release-check", why).contains(BLOCKED));
+        assert!(project.fails(&project.whole(), why).contains(BLOCKED));
     }
     pin(&project, "test raft a::pinned");
     project.change(LIST, "");
-    assert!(!project.fails("release-check", "blocked").contains("open failure"));
+    assert!(!project.fails(&project.whole(), "blocked").contains("open failure"));
     project.set("planted", "");
-    project.fails("release-check", "the seed still fails");
+    project.fails(&project.whole(), "the seed still fails");
+    project.commit();
     project.set("failing", "");
-    project.fails("release-check", "the test `a::pinned` fails");
+    project.fails(&project.whole(), "the test `a::pinned` fails");
 }
 
 #[test]
@@ -109,7 +113,7 @@ fn a_commit_of_the_code_that_has_failed_is_no_fix() {
     project.fails("sim --keys", "seeds keys");
     project.take("planted");
     pin(&project, "test raft a::pinned");
-    project.fails("release-check", "no change of the code is committed");
+    project.fails(&project.whole(), "no change of the code is committed");
 }
 
 #[test]
@@ -119,7 +123,7 @@ fn a_deleted_entry_returns_in_any_spelling() {
         project.change(LIST, &project.read(LIST).replace(from, to));
         project.change(LIST, "");
         std::fs::remove_dir_all(project.root.join(".git/xtask")).unwrap();
-        project.fails("release-check", BLOCKED);
+        project.fails(&project.whole(), BLOCKED);
     }
 }
 
@@ -128,7 +132,7 @@ fn an_interrupted_search_records_the_failure_that_it_has_found() {
     let project = Project::new();
     project.set("planted", "");
     project.set("interrupt", "");
-    project.fails("search seeds", "seed 55 violates");
+    project.fails("release-check seeds", "seed 55 violates");
     assert!(project.read(LIST).contains("--keys --seed 55"));
     assert!(!project.take("simulated").contains("--everything"), "no further kind begins");
 }
@@ -136,7 +140,7 @@ fn an_interrupted_search_records_the_failure_that_it_has_found() {
 #[test]
 fn an_advisory_blocks_until_a_check_that_can_run_passes() {
     let project = Project::new();
-    let verdict = project.pass_all_stages();
+    let verdict = project.whole();
     ["deny", "database", "advisory"].into_iter().for_each(|name| project.set(name, ""));
     project.fails(&verdict, "deny check advisories");
     project.take("database");
@@ -152,29 +156,33 @@ fn an_advisory_blocks_until_a_check_that_can_run_passes() {
 fn a_failed_fuzz_target_is_listed_with_its_input_and_is_not_its_own_pin() {
     let project = Project::new();
     project.set("failing", "MILLRACE_SKIP=never: no root\n");
-    project.fails("search fuzz", "cannot run on this machine");
+    project.fails("release-check fuzz", "cannot run on this machine");
     assert_eq!(project.git("status --porcelain"), "");
 
     project.set("failing", "BOLERO_RANDOM_SEED=12\n");
-    project.fails("search fuzz", "any_bytes");
+    project.fails("release-check fuzz", "any_bytes");
     assert!(project.read(LIST).contains("BOLERO_RANDOM_SEED=12 cargo test"));
     project.take("failing");
     project.write("core/raft/src/b.rs", "");
     pin(&project, "test raft a::any_bytes");
-    project.fails("release-check", "it pins nothing");
+    project.fails(&project.whole(), "it pins nothing");
 }
 
 #[test]
 fn a_failed_check_blocks_until_it_passes_after_a_fix() {
     let project = Project::new();
     project.set("exit-deb", "77");
-    project.fails(&format!("acceptance deb {}", project.binary("")), "not run  deb");
-    project.set("exit-deb", "1");
-    project.fails(&format!("acceptance deb {}", project.binary("")), "FAILED   deb");
+    project.fails(&project.whole(), "not run  deb");
+    assert_eq!(project.git("status --porcelain"), "");
+    project.set("exit-tiered", "1");
+    project.fails(&format!("{} tiered", project.whole()), "FAILED   tiered");
     project.take("exit-deb");
-    pin(&project, "check deb");
-    project.fails(&project.pass_all_stages(), BLOCKED);
-    project.change("packaging/debian/build.sh", "fixed");
-    project.fails(&format!("release-check {}", project.binary("")), "has not passed since the fix");
-    project.passes(&project.pass_all_stages());
+    project.take("exit-tiered");
+    pin(&project, "check tiered");
+    project.fails(&project.whole(), BLOCKED);
+    project.change("core/tier/src/lib.rs", "fixed");
+    project.set("exit-tiered", "77");
+    project.fails(&project.whole(), "has not passed since the fix");
+    project.take("exit-tiered");
+    project.passes(&project.whole());
 }

@@ -12,7 +12,8 @@ pub(crate) const LIST: &str = "testing/failures.toml";
 /// Files in `$FAKE` switch on the faults of these programs. The simulator logs its arguments there.
 const CARGO: &str = r#"case "$*" in
   metadata*) cat "$FAKE/metadata" ;;
-  *--message-format*) if [ -e "$FAKE/slow-build" ]; then sleep 600; fi; cat "$FAKE/artifacts" ;;
+  *--message-format*) cat "$FAKE/artifacts" ;;
+  "xtask ci") [ ! -e "$FAKE/failing-gate" ] ;;
   "deny --version") [ -e "$FAKE/deny" ] ;;
   "deny fetch db") [ -e "$FAKE/database" ] ;;
   "deny check advisories") [ ! -e "$FAKE/advisory" ] ;;
@@ -20,7 +21,6 @@ esac"#;
 const SIMULATOR: &str = r#"echo "$*" >> "$FAKE/simulated"
 if [ "$1" = --keys ] && [ -e "$FAKE/planted" ]; then echo "seed 55 violates order: planted"; failed=1; fi
 if [ -n "$failed" ] && [ -e "$FAKE/interrupt" ]; then kill -INT $PPID; fi
-if [ -e "$FAKE/slow" ]; then sleep 600 & echo $! > "$FAKE/grandchild"; wait; fi
 exit "${failed-0}""#;
 const TESTS: &str = r#"case "$*" in
   *--list) for name in a::any_bytes a::many_seeds a::pinned; do
@@ -29,7 +29,7 @@ const TESTS: &str = r#"case "$*" in
   *--nocapture) [ -e "$FAKE/silent-$(basename "$PWD")" ] || echo "noticed KeepSilent: a test" ;;
   *) if [ -e "$FAKE/failing" ]; then cat "$FAKE/failing"; exit 101; fi ;;
 esac"#;
-const CHECKS: &str = r#"echo "$1" >> "$FAKE/checked"; exit "$(cat "$FAKE/exit-$1" 2>/dev/null || echo 0)""#;
+const CHECKS: &str = r#"echo "$*" >> "$FAKE/checked"; exit "$(cat "$FAKE/exit-$1" 2>/dev/null || echo 0)""#;
 
 pub(crate) struct Project {
     pub(crate) root: PathBuf,
@@ -51,8 +51,6 @@ impl Project {
         project.write(".gitignore", "/target\n");
         project.write(LIST, "# The open failures.\n");
         project.write("testing/checks/run.sh", CHECKS);
-        project.write("testing/checks/soak.py", "from brokers import Broker\n");
-        project.write("testing/checks/brokers.py", "import os\n");
         project.write("core/raft/Cargo.toml", "");
         let fuzzed = concat!("fn any_bytes() { bolero", "::check!() }\n#[ignore]\nfn many_seeds() {}\n");
         project.write("core/raft/src/a.rs", fuzzed);
@@ -181,18 +179,8 @@ impl Project {
         printed
     }
 
-    /// Passes all stages on the present commit, and returns the arguments for the verdict.
-    pub(crate) fn pass_all_stages(&self) -> String {
-        // The real gate would check the form of this repository, so its result is written here.
-        let gate = json!({
-            "step": "gate", "subject": self.git("rev-parse HEAD"), "outcome": "Passed", "amount": 1, "time": [0, 0],
-        });
-        self.passes("search");
-        let results = ".git/xtask/results-since-.jsonl";
-        self.write(results, &format!("{}\n{gate}", self.read(results)));
-        let binary = self.binary("");
-        self.passes(&format!("candidate {binary}"));
-        self.passes(&format!("acceptance {binary}"));
-        format!("release-check {binary}")
+    /// Returns the arguments for the whole check of the present commit.
+    pub(crate) fn whole(&self) -> String {
+        format!("release-check {}", self.binary(""))
     }
 }

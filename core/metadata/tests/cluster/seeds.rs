@@ -8,7 +8,7 @@ use millrace_support::skip;
 use crate::plan::{Plan, Profile};
 use crate::world::{Violated, World};
 
-/// The seeds of the gate. `cargo xtask search` runs further ones.
+/// The seeds of the gate. `cargo xtask release-check ignored` runs further ones.
 const SEEDS: u64 = 100;
 /// The seeds of the long test, unless `MILLRACE_SEEDS` names others.
 const MORE_SEEDS: Range<u64> = SEEDS..2_000;
