@@ -179,13 +179,13 @@ impl Producer {
 
     fn start(
         core: ProducerCore,
-        Secured { config, security, partitioner, .. }: &Secured<ProducerConfig>,
+        Secured { config, security, partitioner, creates_topics, .. }: &Secured<ProducerConfig>,
     ) -> Result<Self> {
         let changed = Arc::new(Notify::new());
         let id = &config.client.client_id;
         let labels = Labels::new(id, None);
         let front = ProducerFront {
-            core: core.with_partitioner(partitioner.clone()),
+            core: core.with_partitioner(partitioner.clone()).creating_topics(*creates_topics),
             batches: BTreeMap::new(),
             unseen: Arc::default(),
             totals: TOTALS.map(|name| labels.total(name)),

@@ -142,6 +142,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
             let has_ended = self.resume(now);
             let is_interrupted = take_interruption();
             let has_started = !is_interrupted && self.start(turn_ends, &mut handler);
+            self.reports.occupied(self.now().since(now));
             if has_ended || has_started || is_interrupted || longest.is_zero() {
                 continue;
             }
@@ -199,7 +200,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
                 Poll::Pending => {
                     if busy.slow_at <= now {
                         busy.slow_at = Instant::NEVER;
-                        self.scheduler.item(busy.task).inspect(|item| self.reports.slow(item.record()));
+                        let report = if busy.hooked.is_some() { Reports::slow_hook } else { Reports::slow };
+                        self.scheduler.item(busy.task).inspect(|item| report(&self.reports, item.record()));
                     }
                     at += 1;
                     continue;
@@ -250,7 +252,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
 
     fn wait_for(&mut self, slot: Slot<Work<F>>, task: Task, timeout: Duration, hooked: Option<String>) {
         let started = self.now();
-        let slow_at = if hooked.is_some() { Instant::NEVER } else { started.after(self.reports.patience) };
+        let slow_at = started.after(self.reports.patience);
         self.busy.push(Busy { slot, task, started, slow_at, deadline: started.after(timeout), hooked });
     }
 

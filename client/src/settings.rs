@@ -50,6 +50,7 @@ const PRODUCER: &[Setting<Secured<ProducerConfig>>] = settings! {
     "max.in.flight.requests.per.connection" | "max.in.flight" => config.max_in_flight,
     "partitioner.adaptive.partitioning.enable" => config.adaptive_partitioning,
     "partitioner" => partitioner,
+    "allow.auto.create.topics" => creates_topics,
 };
 
 const TRANSACTIONS: &[Setting<TransactionConfig>] = settings! {
@@ -309,6 +310,8 @@ mod tests {
         assert_eq!((acks, codec, idempotence), (Acks::Leader, Codec::Lz4, false));
         assert_eq!((linger, buffer_memory), (Duration::from_micros(500), 1 << 20));
         assert_eq!(producer.partitioner.partition(&ProducerRecord::to("t").key("123456789"), 10), Some(2));
+        assert!(producer.creates_topics);
+        assert!(!all.clone().with("allow.auto.create.topics", "false").producer().expect("valid").creates_topics);
         let config = all.consumer().expect("valid").config;
         assert_eq!((config.offset_reset, config.assignors), (OffsetReset::Earliest, vec![Assignor::CooperativeSticky]));
         assert_eq!((config.heartbeat_interval, config.fetch_max_bytes), (Duration::from_secs(2), 2 << 20));

@@ -187,17 +187,8 @@ impl<'a> BatchRun<'a> {
         let count = batch.len();
         let started = Instant::now();
         let timeout = self.config.timeout.unwrap_or(self.max_poll_interval);
-        let handled = {
-            let call = Call::new(&first, self.failures + 1);
-            let mut call = pin!(call.run(timeout, async { handler(batch).await.map(output) }));
-            match tokio::time::timeout(self.reports.patience, &mut call).await {
-                Ok(handled) => handled,
-                Err(_) => {
-                    self.reports.slow(&first);
-                    call.await
-                }
-            }
-        };
+        let call = Call::new(&first, self.failures + 1).run(timeout, async { handler(batch).await.map(output) });
+        let handled = watched(&self.reports, call, || self.reports.slow(&first)).await;
         self.reports.took(started.elapsed());
         let finished = match handled {
             Ok(records) => self.finish(count, records).await?,
@@ -249,6 +240,7 @@ impl<'a> BatchRun<'a> {
         let record = first.clone();
         let hooked =
             Call::new(&first, attempts).run(self.max_poll_interval, async move { hook(record, failure).await });
+        let hooked = watched(&self.reports, hooked, || self.reports.slow_hook(&first));
         hooked.await.map_err(|failure| hook_failed(&first, attempts, &reason, &failure))?;
         if self.finish(1, Vec::new()).await?.unwrap_or_default() {
             self.reports.skipped(&first);
@@ -260,4 +252,17 @@ impl<'a> BatchRun<'a> {
         let pause = self.random.backoff(self.config.backoff, self.config.backoff_max, self.failures);
         self.retry_at = Instant::now() + pause.min(MAX_WAIT);
     }
+}
+
+/// Awaits `call`, and reports it if it is slow.
+async fn watched<T>(reports: &Reports, call: impl Future<Output = T>, report: impl FnOnce()) -> T {
+    let started = Instant::now();
+    let mut call = pin!(call);
+    let Ok(ended) = tokio::time::timeout(reports.patience, &mut call).await else {
+        report();
+        return call.await;
+    };
+    // Only a call that blocks can end after the timer.
+    reports.occupied(started.elapsed());
+    ended
 }

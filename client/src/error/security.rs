@@ -77,9 +77,13 @@ impl ClientError {
         matches!(self, Self::Security { .. } | Self::NotKafka { protocol: OtherProtocol::Tls, .. })
     }
 
-    /// Adds the name of the topic, if this error denies access to a topic.
+    /// Adds the name of the topic, if this error denies access to a topic or refuses its name.
     pub(crate) fn on_topic(self, name: &str) -> Self {
-        self.naming(ErrorCode::TopicAuthorizationFailed, "topic", name)
+        self.naming(ErrorCode::TopicAuthorizationFailed, "topic", name).naming(
+            ErrorCode::InvalidTopicException,
+            "topic",
+            name,
+        )
     }
 
     /// Adds the name of the group, if this error denies access to a group.

@@ -49,6 +49,20 @@ impl Reports {
         tracing::warn!(%topic, partition, offset, time = ?self.patience, "a handler is still running");
     }
 
+    pub(crate) fn slow_hook(&self, record: &ConsumerRecord) {
+        self.slow.increment(1);
+        let ConsumerRecord { topic, partition, offset, .. } = record;
+        tracing::warn!(%topic, partition, offset, time = ?self.patience, "the hook of a failed record is still running");
+    }
+
+    /// Takes the time for which handlers have kept the task of the run from everything else.
+    pub(crate) fn occupied(&self, time: Duration) {
+        if time >= self.patience {
+            self.slow.increment(1);
+            tracing::warn!(?time, "a handler has blocked its thread: give such work to spawn_blocking");
+        }
+    }
+
     pub(crate) fn failed(&self, record: &ConsumerRecord, attempts: u32, failure: &Failure) {
         self.failures.increment(1);
         let ConsumerRecord { topic, partition, offset, .. } = record;

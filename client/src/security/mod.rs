@@ -108,6 +108,8 @@ pub struct Secured<C> {
     /// A new field in a configuration would break programs that list all fields, so later settings are here.
     pub(crate) partitioner: Partitioner,
     pub(crate) protocol: GroupProtocol,
+    /// Whether a producer lets the broker create missing topics.
+    pub(crate) creates_topics: bool,
 }
 
 impl<C> Secured<C> {
@@ -118,6 +120,7 @@ impl<C> Secured<C> {
             security: Security::new(),
             partitioner: Partitioner::default(),
             protocol: GroupProtocol::Classic,
+            creates_topics: true,
         }
     }
 }

@@ -105,6 +105,30 @@ async fn hang(broker: Arc<Server>) {
     tokio::select! { end = running => panic!("{end:?}"), () = writing => {} }
 }
 
+/// Fails each record, and then waits in the hook for good.
+async fn hang_in_hook(broker: Arc<Server>, has_batches: bool) {
+    let consumer = member(&broker, "t").await;
+    consumer.on_failure(|_, _| pending());
+    let config = RunConfig::default().attempts(1).timeout(Duration::from_secs(2));
+    if has_batches {
+        panic!("{:?}", consumer.run_batches(config, pending::<()>(), async |_| Err("away".into())).await);
+    }
+    panic!("{:?}", consumer.run_with(config, pending::<()>(), |_| async { Err("away".into()) }).await);
+}
+
+async fn block(broker: Arc<Server>, has_batches: bool) {
+    let consumer = member(&broker, "t").await;
+    let config = RunConfig::default().timeout(Duration::from_secs(2));
+    let work = async || {
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(())
+    };
+    if has_batches {
+        panic!("{:?}", consumer.run_batches(config, pending::<()>(), async |_| work().await).await);
+    }
+    panic!("{:?}", consumer.run_with(config, pending::<()>(), |_| work()).await);
+}
+
 async fn ignore_outcomes(broker: Arc<Server>) {
     let admin = Admin::connect(ClientConfig::new(&broker.bootstrap())).await.unwrap();
     admin.create_topic(NewTopic::new("t", 1)).await.unwrap();
@@ -113,7 +137,7 @@ async fn ignore_outcomes(broker: Arc<Server>) {
 }
 
 /// Each story, a part of its warning, and a series with the least value that it must reach.
-const STORIES: [(Story, &str, &str, f64); 14] = [
+const STORIES: [(Story, &str, &str, f64); 18] = [
     (
         |it| write_unseen(it, |kafka| kafka.produce_error = ErrorCode::MessageTooLarge.code()).boxed_local(),
         "records are not delivered",
@@ -140,6 +164,10 @@ const STORIES: [(Story, &str, &str, f64); 14] = [
     (|it| fail(it).boxed_local(), "offset=0 attempt=2}: against_fake::trouble: of the", "failed_handlers_total", 2.0),
     (|it| fail(it).boxed_local(), "the hook has taken a record", "skipped_records_total", 1.0),
     (|it| hang(it).boxed_local(), "a handler is still running", "slow_handlers_total", 1.0),
+    (|it| hang_in_hook(it, false).boxed_local(), "the hook of a failed record", "slow_handlers_total", 1.0),
+    (|it| hang_in_hook(it, true).boxed_local(), "the hook of a failed record", "slow_handlers_total", 1.0),
+    (|it| block(it, false).boxed_local(), "has blocked its thread", "slow_handlers_total", 1.0),
+    (|it| block(it, true).boxed_local(), "has blocked its thread", "slow_handlers_total", 1.0),
     (|it| hang(it).boxed_local(), "falls behind", "lag_records", 5000.0),
     (|it| ignore_outcomes(it).boxed_local(), "TopicAlreadyExists", "failed_changes_total", 1.0),
     (|it| read(it, "t", |_| ()).boxed_local(), "", "assigned_partitions", 2.0),

@@ -93,7 +93,7 @@ impl ConsumerCore {
             let Some(offset) = reader.receipts.first().map(|first| first.0).or(awaited) else { continue };
             if before.get(partition) == Some(&offset) {
                 self.counts.stalls += 1;
-                tracing::warn!(%partition, offset, "commits are stalled: a handler has not marked its record as done");
+                tracing::warn!(%partition, offset, "commits are stalled: the handler or transaction of a record has not ended");
             }
             self.reports.held_up.insert(partition.clone(), offset);
         }

@@ -94,7 +94,7 @@ impl ConsumerCore {
         } else if is_stable {
             let (since, is_reported) = self.observations.unassigned.get_or_insert((now, false));
             if now.since(*since) >= ASSIGNMENT_WAIT && !std::mem::replace(is_reported, true) {
-                tracing::warn!(group, "this member has no partition: the other members have all that exist");
+                tracing::warn!(group, "this member has no partition: its topics are missing, or others have them all");
             }
         }
         let (compared_at, former, rises) = self.observations.lag;

@@ -97,6 +97,12 @@ impl ProducerCore {
         self
     }
 
+    /// Sets whether the broker may create a missing topic.
+    pub(crate) const fn creating_topics(mut self, is_allowed: bool) -> Self {
+        self.cluster.metadata.auto_create = is_allowed;
+        self
+    }
+
     /// Adds a record to the buffer. Returns `None` while the topic's metadata is not known.
     ///
     /// # Errors
