@@ -59,6 +59,8 @@ const POLLS: &[&str] = &[
     "apps/backup/src/commands/backup.rs",
     "apps/backup/src/commands/restore/from_store.rs",
     "broker/stores/src/progress.rs",
+    // Its subject is a handler that blocks.
+    "client/tests/against_fake/trouble.rs",
     "testing/kit/src/waiting.rs",
     "bench/",
     "testing/driver/",
