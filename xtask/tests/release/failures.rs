@@ -97,7 +97,7 @@ fn a_pin_must_exist_and_pass_and_follow_a_change_of_the_code() {
     }
     pin(&project, "test raft a::pinned");
     project.change(LIST, "");
-    assert!(!project.fails(&project.whole(), "blocked").contains("open failure"));
+    project.passes(&project.whole());
     project.set("planted", "");
     project.fails(&project.whole(), "the seed still fails");
     project.commit();
