@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_cluster::leaders::Hint;
 use millrace_host::Clock;
 use millrace_types::{BrokerId, TopicPartition};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::caller::Caller;
 use crate::host::ServiceHost;
@@ -106,7 +106,8 @@ fn a_record_waits_for_an_election_and_is_not_sent_again_after_a_timeout() {
         directory.hints().put(at, Some(Hint { leader, epoch: 1, in_sync: [leader].into() }));
     }));
     let (answer, _) = host.run(records::publish(broker, "t".to_owned(), r#"{"records": [{"value": "v"}]}"#.into()));
-    let answer: Value = serde_json::from_slice(&answer.unwrap()).unwrap();
-    assert_eq!(answer["results"], json!([{"error": "REQUEST_TIMED_OUT", "message": "it hangs"}]));
+    let error = answer.unwrap_err();
+    assert_eq!(error.status().0, 504);
+    assert_eq!(json!(error.body())["results"], json!([{"error": "REQUEST_TIMED_OUT", "message": "it hangs"}]));
     assert_eq!(*host.requests.lock(), [BrokerId(2)]);
 }

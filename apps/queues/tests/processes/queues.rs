@@ -98,7 +98,7 @@ fn a_redrive_passes_a_refused_job_and_takes_no_record_of_a_new_topic() {
         }
     });
     assert!(shell.run("queue redrive jobs", 5).starts_with("sent 2 dead job(s) again\nmillrace: 1 job(s) could not"));
-    assert!(shell.run("queue redrive jobs", 5).starts_with("sent 0 dead job(s) again\nmillrace: 1 job(s) were ref"));
+    assert!(shell.run("queue redrive jobs", 5).starts_with("millrace: 1 job(s) were refused"));
     assert_eq!(shell.run("consume jobs --exit-at-end", 0), "a\nc\n");
 }
 
