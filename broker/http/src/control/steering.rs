@@ -122,7 +122,7 @@ pub(super) async fn move_leader(
     let leader = match wanted {
         Some(leader) => leader,
         None => other_replica(&caller, at).ok_or_else(|| {
-            let message = format!("{topic}-{number} has no other replica in sync; start `millrace dev --brokers 3`");
+            let message = format!("{topic}-{number} has no other replica in sync, as with a single broker");
             ApiError::new(StatusCode::CONFLICT, "PREFERRED_LEADER_NOT_AVAILABLE", message)
         })?,
     };
