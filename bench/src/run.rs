@@ -182,6 +182,9 @@ fn run_on_topic(
     let _created = is_new.then(|| Change::topic(&target.bootstrap, &topic, options.keep_topic, create)).transpose()?;
     let leaders = cluster.leaders(&topic)?;
     let settings = settings::read(&target.bootstrap, &topic)?;
+    let unapplied = if is_new { None } else { crate::settings::unapplied(options, &settings) };
+    // The user may want to stop a long run at once.
+    unapplied.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let bench_topic = BenchTopic { bootstrap: target.bootstrap.clone(), topic, leaders };
     let measured = match workload {
         Workload::Scenario(scenario) if scenario.needs_new_topic() && !is_new => {
@@ -190,7 +193,8 @@ fn run_on_topic(
         Workload::Scenario(scenario) => play(target, scenario, &bench_topic, brokers),
         _ => measure(target, workload, &bench_topic, is_new, quiet),
     };
-    let (tally, outcome, resources) = measured?;
+    let (tally, mut outcome, resources) = measured?;
+    outcome.warnings.extend(unapplied);
     Ok(result(target, workload, started_unix_ms, &tally, Outcome { settings, ..outcome }, resources))
 }
 

@@ -5,6 +5,9 @@ use serde::Serialize;
 
 use crate::parse::key_value;
 
+/// The partitions of a created topic, unless an option names them.
+pub const DEFAULT_PARTITIONS: i32 = 4;
+
 /// The topic of a workload.
 #[derive(Debug, Clone, Args, Serialize)]
 pub struct TopicOptions {
@@ -12,7 +15,7 @@ pub struct TopicOptions {
     #[arg(long)]
     pub topic: Option<String>,
     /// Partitions of the created topic.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(i32).range(1..=100_000))]
+    #[arg(long, default_value_t = DEFAULT_PARTITIONS, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     pub partitions: i32,
     /// Replicas of the created topic; -1 for the cluster's default.
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
