@@ -1,5 +1,6 @@
 //! One run: creates the topic, applies the load, and measures the resources used.
 
+mod existing;
 mod options;
 mod others;
 mod replay;
@@ -182,7 +183,7 @@ fn run_on_topic(
     let _created = is_new.then(|| Change::topic(&target.bootstrap, &topic, options.keep_topic, create)).transpose()?;
     let leaders = cluster.leaders(&topic)?;
     let settings = settings::read(&target.bootstrap, &topic)?;
-    let unapplied = if is_new { None } else { crate::settings::unapplied(options, &settings) };
+    let unapplied = if is_new { None } else { existing::unapplied(options, &settings) };
     // The user may want to stop a long run at once.
     unapplied.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let bench_topic = BenchTopic { bootstrap: target.bootstrap.clone(), topic, leaders };

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use millrace_driver::raw::settings::{Settings, UNKNOWN};
-use millrace_driver::topic::{DEFAULT_PARTITIONS, TopicOptions};
 
 use crate::run::RunResult;
 
@@ -26,17 +25,6 @@ fn explained(name: &str, value: &str) -> String {
         (_, "") => "empty".to_owned(),
         _ => value.to_owned(),
     }
-}
-
-/// Returns a warning if an existing topic lacks settings that the options ask for.
-pub(crate) fn unapplied(options: &TopicOptions, settings: &Settings) -> Option<String> {
-    let partitions = (options.partitions != DEFAULT_PARTITIONS).then(|| ("partitions", options.partitions.to_string()));
-    let replicas = (options.replication_factor > 0).then(|| ("replicas", options.replication_factor.to_string()));
-    let keys = options.topic_config.iter().map(|(key, value)| (key.as_str(), value.clone()));
-    let asked = partitions.into_iter().chain(replicas).chain(keys);
-    let others = asked.filter(|(name, value)| settings.get(*name) != Some(value));
-    let others: Vec<String> = others.map(|(name, value)| format!("{name} {value}")).collect();
-    (!others.is_empty()).then(|| format!("the topic exists, so it does not get {}", others.join(", ")))
 }
 
 /// Returns a line for each setting that has differed between two clusters, the main ones first. `runs` alternate
@@ -80,22 +68,6 @@ mod tests {
     fn run(label: &str, settings: &[(&str, &str)]) -> RunResult {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         RunResult { label: label.to_owned(), settings, ..sample(1.0) }
-    }
-
-    #[test]
-    fn options_that_an_existing_topic_lacks_are_named() {
-        let settings = run("A", &[("partitions", "1"), ("replicas", "1"), (FLUSH, "1")]).settings;
-        let mut options = TopicOptions {
-            topic: Some("t".to_owned()),
-            partitions: DEFAULT_PARTITIONS,
-            replication_factor: -1,
-            topic_config: vec![(FLUSH.to_owned(), "1".to_owned())],
-            keep_topic: false,
-        };
-        assert_eq!(unapplied(&options, &settings), None);
-        options.partitions = 9;
-        options.replication_factor = 3;
-        assert!(unapplied(&options, &settings).unwrap().ends_with("does not get partitions 9, replicas 3"));
     }
 
     #[test]
