@@ -21,6 +21,8 @@ fn no_two_types_share_the_name_of_a_schema() {
         let patch: Value = serde_json::from_str(patch).expect("a patch is JSON");
         for (name, schema) in members(&patch["components"]["schemas"]) {
             assert_ne!(schema.get("type").is_some(), seen.contains_key(name), "{name} needs exactly one definition");
+            // A later patch may add to this definition.
+            seen.entry(name.clone()).or_insert_with(|| schema.clone());
         }
     }
 }
