@@ -291,7 +291,7 @@ const RULES: &[Rule] = &[
         ],
         others: None,
     },
-    Rule { name: "xtask", uses: &["protocol", "replica", "services", "broker", "sim"], others: None },
+    Rule { name: "xtask", uses: &["protocol", "client", "replica", "services", "broker", "sim"], others: None },
 ];
 
 /// The crates of the log that every crate with the prefix `app-` may use, besides those of its rule.
