@@ -401,6 +401,8 @@ fn judge(jobs: &mut Jobs, command: &Command, is_forced: bool, code: Code, before
     let is_harmless =
         before.is_empty() && (jobs.letters.open.is_empty() || !matches!(command, Command::Set(_, LETTERS, _)));
     let is_harmless = is_harmless || matches!(command, Command::Replace | Command::Set(Brokers, ..));
+    // Without their topic, the jobs to come would lose their delays.
+    let is_harmless = is_harmless && !(jobs.own.is_scheduled && matches!(command, Command::DeleteTopic(_)));
     if jobs.own.is_calm && code == REFUSED && (is_forced || is_harmless) {
         let text = format!("a command is refused that is forced or meets no job: {:?}", jobs.commands);
         return Err(Violation { invariant: "guarded", text });
