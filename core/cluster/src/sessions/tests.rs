@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::*;
 use crate::directory::Directory;
 use crate::frame::Frame;
-use crate::mutation::{Mutation, with_broken};
+use crate::mutation::{Mutation, assert_noticed};
 use crate::sessions::codec::{
     LENGTH_LEN, PeerFrame, Refusal, StartId, Subsystem, SubsystemMessage, decode, hello_frame, keepalive_frame,
 };
@@ -290,9 +290,9 @@ fn shortcuts_during_the_life_of_a_replica() -> [bool; 4] {
 
 #[test]
 fn only_a_replica_that_knows_the_sessions_has_a_shortcut() {
-    let right = [false, false, true, false];
-    assert_eq!(shortcuts_during_the_life_of_a_replica(), right);
-    assert_ne!(with_broken(Some(Mutation::DeliverToUninformed), shortcuts_during_the_life_of_a_replica), right);
+    let check = || assert_eq!(shortcuts_during_the_life_of_a_replica(), [false, false, true, false]);
+    check();
+    assert_noticed("only_a_replica_that_knows_the_sessions_has_a_shortcut", &[(Mutation::DeliverToUninformed, check)]);
 }
 
 #[test]
