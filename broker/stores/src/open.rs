@@ -128,6 +128,12 @@ const VARIABLES: [(&str, &str, &str); 5] = [
 /// Returns the credentials in the provider's usual variables, as the text of a file.
 fn of_variables(scheme: &str, environment: Environment<'_>) -> Result<String, OpenError> {
     let own = VARIABLES.into_iter().filter(|(of, ..)| *of == scheme);
+    // The rest of such a value would become a line of its own.
+    if let Some((.., name)) =
+        own.clone().find(|(.., name)| environment(name).is_some_and(|it| it.trim().contains('\n')))
+    {
+        return Err(OpenError::Credentials(format!("{name} has several lines")));
+    }
     // A secret that was made from a file often ends with a line end.
     let text: String =
         own.filter_map(|(_, key, name)| Some(format!("{key}={}\n", environment(name)?.trim()))).collect();

@@ -50,6 +50,14 @@ fn a_key_comes_from_the_file_and_else_from_the_variables() {
 }
 
 #[test]
+fn a_variable_with_several_lines_is_refused() {
+    let (_file, options) = options("s3://bucket", &Mock::new([]), KEYS);
+    let options = StoreOptions { credentials: Credentials::Static(None), ..options };
+    let broken = |name: &str| (name == "AWS_SESSION_TOKEN").then(|| "a\nb".to_owned());
+    assert!(open_in(&options, &broken).err().unwrap().to_string().contains("AWS_SESSION_TOKEN has several lines"));
+}
+
+#[test]
 fn a_containers_token_comes_from_its_variable() {
     let key = r#"{"AccessKeyId": "lent", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}"#;
     let lender = Mock::new([response(200, key)]);
