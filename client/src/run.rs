@@ -123,8 +123,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
         let mut stop = pin!(async { _ = stop.await }.fuse());
         let woken = Arc::clone(&self.woken);
         let mut turn_ends = self.now().after(TURN);
+        let mut now = self.now();
         loop {
-            let mut now = self.now();
             if now >= turn_ends {
                 tokio::task::yield_now().await;
                 now = self.now();
@@ -142,7 +142,8 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
             let has_ended = self.resume(now);
             let is_interrupted = take_interruption();
             let has_started = !is_interrupted && self.start(turn_ends, &mut handler);
-            self.reports.occupied(self.now().since(now));
+            let begun = std::mem::replace(&mut now, self.now());
+            self.reports.occupied(now.since(begun));
             if has_ended || has_started || is_interrupted || longest.is_zero() {
                 continue;
             }
@@ -159,6 +160,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
                 }
                 () = tokio::time::sleep(pause) => {}
             }
+            now = self.now();
         }
     }
 
