@@ -254,6 +254,8 @@ def brokers(api: Api) -> None:
     api("patch_cluster_configs", body={"configs": {"log.retention.ms": "86400000"}})
     number = api("post_cluster_operations", body={"kind": "drain", "broker": 3})["number"]
     api.each("get_cluster_operations_number delete_cluster_operations_number", number)
+    api("post_cluster_operations", body={"kind": "drain", "broker": 3})
+    api("delete_brokers_id_drain", 3)
     for broker in reversed(api.cluster.brokers):
         api.broker = broker
         api.each("get_health_live get_health_ready get_metrics get_brokers get_topics get_history get_log_dirs")
