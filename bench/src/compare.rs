@@ -39,7 +39,8 @@ pub(crate) struct Figure {
     pub(crate) lower_is_better: bool,
     /// Median and spread for each cluster, and the ratio between the two.
     pub(crate) ratio: Ratio,
-    /// How the second cluster does. It is unclear with too few runs, and if a cluster has missed a fixed rate.
+    /// How the second cluster does. It is unclear with too few runs, on a busy machine, and if a cluster
+    /// has missed a fixed rate.
     pub(crate) verdict: Verdict,
 }
 
@@ -148,7 +149,8 @@ fn figure(
     let values = |runs: &[&RunResult]| runs.iter().map(|run| read(run)).collect::<Option<Vec<f64>>>();
     let ratio = Ratio::of(&values(a)?, &values(b)?)?;
     // A cluster that has missed the rate has had another load.
-    let is_fair = a.len() >= VERDICT_RUNS_MIN && a.iter().chain(b).all(|run| run.missed_rate().is_none());
+    let is_fair =
+        a.len() >= VERDICT_RUNS_MIN && a.iter().chain(b).all(|run| run.missed_rate().is_none() && !run.was_disturbed());
     let verdict = if is_fair { Verdict::of(ratio.a, ratio.b, lower_is_better) } else { Verdict::Unclear };
     Some(Figure { name: name.to_owned(), lower_is_better, ratio, verdict })
 }

@@ -92,9 +92,16 @@ pub(crate) struct RunResult {
     pub(crate) others_cpu_share: Option<f64>,
     /// Records and bytes of each second since the start, including the warm-up.
     pub(crate) timeline: Vec<(u64, u64)>,
+    /// The seconds that the timeline covers.
+    pub(crate) timeline_s: f64,
 }
 
 impl RunResult {
+    /// Whether programs that are known not to be the brokers have taken much of the machine.
+    pub(crate) fn was_disturbed(&self) -> bool {
+        self.broker.is_some() && self.others_cpu_share.is_some_and(|share| share >= others::BUSY)
+    }
+
     /// Returns the latency that the workload's user waits for, and its name.
     pub(crate) fn main_latency(&self) -> Option<(&'static str, &LatencySummary)> {
         let kind = match self.workload {
@@ -350,6 +357,7 @@ fn result(
         stolen_s: resources.stolen_s,
         others_cpu_share: None,
         timeline: tally.timeline(),
+        timeline_s: (tally.window.until - tally.window.start) as f64 / 1e9,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_driver::raw::settings::{Settings, UNKNOWN};
+use millrace_driver::raw::settings::{BROKER_UNKNOWN, NOT_TOLD, OF_BROKER, QUOTAS, Settings, UNKNOWN};
 
 use crate::run::RunResult;
 
@@ -43,7 +43,10 @@ pub(crate) fn differences(runs: &[RunResult]) -> Vec<String> {
                 lines.push(format!("{name}: {} has {of_a}, {} has {of_b}", a.label, b.label));
             }
         }
-        lines.extend(own_keys(a, b).into_iter().chain(own_keys(b, a)));
+        for (own, other) in [(a, b), (b, a)] {
+            lines.extend(own_keys(own, other));
+            lines.extend(of_cluster(own, other));
+        }
     }
     let mut seen = BTreeSet::new();
     lines.retain(|line| seen.insert(line.clone()));
@@ -54,10 +57,25 @@ fn own_keys(own: &RunResult, other: &RunResult) -> Option<String> {
     if own.settings.contains_key(UNKNOWN) {
         return Some(format!("{} does not tell its topic configuration, so its flushing may differ too", own.label));
     }
-    let keys: Vec<&str> =
-        own.settings.keys().map(String::as_str).filter(|it| !other.settings.contains_key(*it)).collect();
+    let of_topic = own.settings.keys().filter(|it| !it.starts_with(OF_BROKER) && *it != BROKER_UNKNOWN);
+    let keys: Vec<&str> = of_topic.map(String::as_str).filter(|it| !other.settings.contains_key(*it)).collect();
     let is_told = !keys.is_empty() && !other.settings.contains_key(UNKNOWN);
     is_told.then(|| format!("only {} has the keys {}", own.label, keys.join(", ")))
+}
+
+/// Names what `own` does not tell, and the keys that only its broker sets.
+fn of_cluster(own: &RunResult, other: &RunResult) -> Vec<String> {
+    let untold =
+        [BROKER_UNKNOWN, QUOTAS].into_iter().filter(|name| own.settings.get(*name).is_some_and(|it| it == NOT_TOLD));
+    let mut lines: Vec<String> = untold.map(|name| format!("{} does not tell its {name}", own.label)).collect();
+    if !other.settings.contains_key(BROKER_UNKNOWN) {
+        let set =
+            own.settings.iter().filter(|(name, _)| name.starts_with(OF_BROKER) && !other.settings.contains_key(*name));
+        lines.extend(
+            set.map(|(name, value)| format!("{name}: {} has {value}, {} does not set it", own.label, other.label)),
+        );
+    }
+    lines
 }
 
 #[cfg(test)]
@@ -68,6 +86,17 @@ mod tests {
     fn run(label: &str, settings: &[(&str, &str)]) -> RunResult {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         RunResult { label: label.to_owned(), settings, ..sample(1.0) }
+    }
+
+    #[test]
+    fn quotas_and_the_keys_of_brokers_are_compared_too() {
+        let a = run("A", &[(QUOTAS, "none"), ("broker's a.b", "1")]);
+        let b = run("B", &[(QUOTAS, "client-id * producer_byte_rate=9")]);
+        let expected =
+            ["quotas: A has none, B has client-id * producer_byte_rate=9", "broker's a.b: A has 1, B does not set it"];
+        assert_eq!(differences(&[a, b]), expected);
+        let silent = run("A", &[(QUOTAS, NOT_TOLD)]);
+        assert_eq!(differences(&[silent.clone(), silent]), ["A does not tell its quotas"]);
     }
 
     #[test]

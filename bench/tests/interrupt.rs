@@ -26,3 +26,21 @@ fn a_signal_deletes_the_topics_of_a_run_unless_they_are_to_be_kept() {
         assert_eq!(broker.with(|kafka| kafka.topic_changes), (created, deleted), "{line}");
     }
 }
+
+/// Runs `millrace dev`, which ends with its script.
+#[test]
+#[ignore = "needs the broker's program beside millrace-bench"]
+fn a_signal_aborts_the_transactions_in_a_topic_that_stays() {
+    let bench = std::path::Path::new(env!("CARGO_BIN_EXE_millrace-bench"));
+    let script = r#"
+        "$BENCH" transactions -b "$MILLRACE_BOOTSTRAP" --topic mine --duration 1h --quiet &
+        until "$BROKER" transaction list | grep -q Ongoing; do kill -0 $! || exit 1; done
+        kill -TERM $!
+        wait $!
+        "$BROKER" transaction list"#;
+    let broker = bench.with_file_name("millrace");
+    let mut command = Command::new(&broker);
+    command.args(["dev", "--topic", "mine:4", "--", "sh", "-c", script]).env("BENCH", bench).env("BROKER", &broker);
+    let output = command.output().unwrap();
+    assert!(output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("Ongoing"), "{output:?}");
+}

@@ -25,6 +25,9 @@ const RATE_KEPT: f64 = 0.95;
 /// The lowest rate gives a run this many records, so that it has a p99.
 const RECORDS_MIN: f64 = 200.0;
 
+/// Such a run says nothing about the cluster, and one at a lower rate would have no more samples.
+const UNMEASURED: &str = "too few samples for a p99; raise --duration, or lower --linger";
+
 /// The options of `capacity`.
 #[derive(Debug, Args)]
 pub(crate) struct Capacity {
@@ -110,11 +113,15 @@ impl Step {
         let failure = match (run.errors.first_key_value(), p99_ms) {
             (Some((fault, count)), _) => Some(format!("{fault}: {count}")),
             _ if run.records_per_s < RATE_KEPT * rate => Some(format!("only {:.0} records/s", run.records_per_s)),
-            (None, None) => Some("too few samples for a p99; raise --duration".to_owned()),
+            (None, None) => Some(UNMEASURED.to_owned()),
             (None, Some(p99_ms)) => (p99_ms > limit_ms).then(|| "the p99 is too high".to_owned()),
         };
         let p50_ms = latency.map(|latency| latency.p50_us as f64 / 1e3);
         Self { rate, mb_per_s: run.mb_per_s, p50_ms, p99_ms, failure }
+    }
+
+    fn is_unmeasured(&self) -> bool {
+        self.failure.as_deref() == Some(UNMEASURED)
     }
 }
 
@@ -135,6 +142,7 @@ pub(crate) fn run(options: &Capacity) -> Result<(), BenchError> {
     match found.rate {
         Some(_) => Ok(()),
         None if found.report.runs.iter().any(is_faulty) => Err(BenchError::Faults(1)),
+        None if found.steps.iter().any(Step::is_unmeasured) => Err(BenchError::Options(UNMEASURED.to_owned())),
         None => Err(BenchError::Options("no rate stays within the limit".to_owned())),
     }
 }
@@ -150,6 +158,7 @@ fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
     show(&report::head());
     while let Some(rate) = search.next_rate()
         && !runs.last().is_some_and(is_faulty)
+        && !steps.last().is_some_and(Step::is_unmeasured)
     {
         let run = run::run(&target, &options.workload(rate), options.output.quiet)?;
         let step = Step::new(rate, &run, p99_limit_ms);
@@ -165,7 +174,7 @@ fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
     Ok(Found {
         latency: runs.iter().find_map(RunResult::main_latency).map_or("ack", |(name, _)| name),
         p99_limit_ms,
-        rate: if runs.iter().any(is_faulty) { None } else { search.best() },
+        rate: if runs.iter().any(is_faulty) || steps.iter().any(Step::is_unmeasured) { None } else { search.best() },
         lower_bound,
         steps,
         report: Report::new(runs, None, options.output.commit.clone()),
@@ -198,6 +207,13 @@ mod tests {
     }
 
     #[test]
+    fn a_run_without_a_percentile_ends_the_search_and_blames_no_rate() {
+        let (_broker, address) = fake_broker();
+        let found = search(&address, "1h --linger 500ms");
+        assert!(found.steps.len() == 1 && report::conclusion(&found).contains("too few samples"), "{found:?}");
+    }
+
+    #[test]
     fn a_run_passes_only_with_its_rate_and_its_percentile() {
         let mut run = crate::report::tests::sample(1.0);
         assert!(Step::new(1_000.0, &run, 9.0).failure.unwrap().contains("too few samples"));
@@ -212,6 +228,7 @@ mod tests {
         let report = Report::new(vec![run.clone(), run], None, None);
         let found = Found { latency: "ack", p99_limit_ms: 9.0, rate: Some(1_000.0), lower_bound: None, steps, report };
         let page = report::page(&found);
+        assert!(page.contains("limit: 9 ms") && page.contains("result: 1000/s"), "{page}");
         assert!(page.contains("is 1000 records/s") && page.matches("<circle").count() >= 4, "{page}");
     }
 }

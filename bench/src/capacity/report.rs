@@ -30,6 +30,9 @@ pub(super) fn conclusion(found: &Found) -> String {
             format!("The highest rate within {limit} is {rate:.0} records/s, or {mb_per_s:.1} MB/s.{bound}\n")
         }
         None if runs.iter().any(is_faulty) => "The last run had a fault, so there is no result.\n".to_owned(),
+        None if found.steps.iter().any(Step::is_unmeasured) => {
+            "The last run had too few samples for a p99, so there is no result.\n".to_owned()
+        }
         None => format!("No rate stays within {limit}.\n"),
     };
     if let Some(run) = runs.last() {
@@ -63,8 +66,14 @@ fn plot(found: &Found) -> String {
         points: steps.iter().filter_map(|step| Some((step.rate, read(step)?))).collect(),
     };
     let highest = steps.last().map_or(0.0, |step| step.rate);
-    let limit = Series { name: "limit".to_owned(), points: [0.0, highest].map(|x| (x, found.p99_limit_ms)).into() };
+    let limit_ms = found.p99_limit_ms;
+    let limit = Series { name: format!("limit: {limit_ms} ms"), points: [0.0, highest].map(|x| (x, limit_ms)).into() };
+    let lowest = steps.iter().filter_map(|step| step.p50_ms).fold(limit_ms, f64::min);
+    let result =
+        |rate: f64| Series { name: format!("result: {rate:.0}/s"), points: vec![(rate, lowest), (rate, limit_ms)] };
+    let mut all = vec![series("p50", |step| step.p50_ms), series("p99", |step| step.p99_ms), limit];
+    all.extend(found.rate.map(result));
     let title = format!("{} latency, ms", found.latency);
     let plot = Plot { title: &title, x_label: "requested records per second", x_marks: Vec::new(), is_log: true };
-    lines(&plot, &[series("p50", |step| step.p50_ms), series("p99", |step| step.p99_ms), limit])
+    lines(&plot, &all)
 }

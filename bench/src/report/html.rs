@@ -78,9 +78,15 @@ fn compare(out: &mut String, comparison: &Comparison) {
     out.push_str("</div>\n");
 }
 
+/// Returns the rate in each second of a run. The last one may be shorter.
+fn per_second(run: &RunResult, read: fn(&(u64, u64)) -> f64) -> Vec<(f64, f64)> {
+    let point = |(at, counts): (f64, _)| (at, read(counts) / (run.timeline_s - at).min(1.0));
+    (0u32..).map(f64::from).zip(&run.timeline).map(point).collect()
+}
+
 fn plots(out: &mut String, runs: &[RunResult]) {
     let rate = |read: fn(&(u64, u64)) -> f64| -> Vec<Series> {
-        let points = |run: &RunResult| (0u32..).map(f64::from).zip(run.timeline.iter().map(read)).collect();
+        let points = |run: &RunResult| per_second(run, read);
         runs.iter().map(|run| Series { name: run.label.clone(), points: points(run) }).collect()
     };
     let plot = |title| Plot { title, x_label: "second, warm-up included", x_marks: Vec::new(), is_log: false };
@@ -181,5 +187,11 @@ mod tests {
         for (percent, expected) in [(0.0, 0.0), (90.0, 1.0), (99.0, 2.0), (99.9, 3.0)] {
             assert!((nines(percent) - expected).abs() < 1e-9, "{percent}");
         }
+    }
+
+    #[test]
+    fn the_last_part_of_a_second_is_plotted_as_a_rate() {
+        let run = RunResult { timeline: vec![(10, 0), (5, 0)], timeline_s: 1.5, ..crate::report::tests::sample(1.0) };
+        assert_eq!(per_second(&run, |second| second.0 as f64), [(0.0, 10.0), (1.0, 10.0)]);
     }
 }

@@ -132,6 +132,7 @@ pub(crate) mod tests {
             stolen_s: None,
             others_cpu_share: None,
             timeline: vec![(900, 900_000), (1_100, 1_100_000)],
+            timeline_s: 2.0,
         }
     }
 

@@ -175,8 +175,10 @@ impl Scale {
     /// Returns the tick marks of the axis: round values within its bounds, with their labels.
     fn marks(&self) -> Vec<(f64, String)> {
         if self.is_log {
-            let powers = (self.low as i32)..=(self.high as i32);
-            return powers.map(|power| 10f64.powi(power)).map(|value| (value, number(value))).collect();
+            let factors: &[f64] = if self.high - self.low <= 3.0 { &[1.0, 2.0, 5.0] } else { &[1.0] };
+            let powers = (self.low as i32)..(self.high as i32);
+            let values = powers.flat_map(|power| factors.iter().map(move |factor| factor * 10f64.powi(power)));
+            return values.chain([10f64.powi(self.high as i32)]).map(|value| (value, number(value))).collect();
         }
         let step = step(self.high - self.low);
         let first = (self.low / step).ceil() as i64;
@@ -290,7 +292,9 @@ mod tests {
         assert_eq!((scale.place(0.0), scale.place(5.0), scale.place(10.0), scale.place(99.0)), (100.0, 50.0, 0.0, 0.0));
         let scale = Scale::log(0.2, 50.0, 0.0, 300.0);
         assert_eq!((scale.place(0.1), scale.place(1.0), scale.place(100.0)), (0.0, 100.0, 300.0));
-        assert_eq!(scale.marks().into_iter().map(|mark| mark.1).collect::<Vec<_>>(), ["0.100", "1", "10", "100"]);
+        let marks = |scale: Scale| scale.marks().into_iter().map(|mark| mark.1).collect::<Vec<_>>();
+        assert_eq!(marks(Scale::log(2.0, 9.0, 0.0, 300.0)), ["1", "2", "5", "10"]);
+        assert_eq!(marks(Scale::log(0.2, 500.0, 0.0, 300.0)), ["0.100", "1", "10", "100", "1000"]);
     }
 
     #[test]

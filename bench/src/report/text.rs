@@ -67,7 +67,10 @@ fn compare(out: &mut String, comparison: &Comparison) {
         line(out, format_args!("  {name:40} {of_a:>36}  {of_b:>36}  {by}, {}", verdict.word()));
     }
     if differences.is_empty() {
-        line(out, format_args!("  The topics of both clusters had the same settings."));
+        line(
+            out,
+            format_args!("  Both clusters had the same settings of the topic, of the first broker and of quotas."),
+        );
     }
     for difference in differences {
         line(out, format_args!("  DIFFERS {difference}"));

@@ -5,7 +5,7 @@ use millrace_driver::process::{Meter, own_cpu_seconds};
 use millrace_driver::stats::ratio;
 
 /// The machine counts as busy if other programs take this share of its CPU time.
-const BUSY: f64 = 0.25;
+pub(super) const BUSY: f64 = 0.25;
 
 /// A measurement in progress.
 pub(super) struct Others {
@@ -31,6 +31,6 @@ impl Others {
 /// Returns the warning for a `share` of other programs. `has_brokers` tells whether the brokers' processes are known.
 pub(super) fn warning(share: f64, has_brokers: bool) -> Option<String> {
     let hint = if has_brokers { "" } else { "; if they are the brokers, name them with --pid" };
-    (share >= BUSY)
-        .then(|| format!("the machine was busy: other programs took {:.0} % of its CPU time{hint}", share * 100.0))
+    let text = format!("the machine was busy: other programs took {:.0} % or more of its CPU time{hint}", BUSY * 100.0);
+    (share >= BUSY).then_some(text)
 }

@@ -9,9 +9,10 @@ use millrace_client::{Isolation, OffsetSpec, TransactionConfig, TransactionalPro
 use millrace_driver::clock::{Window, now_ns};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
+use millrace_driver::owned::Change;
 use millrace_driver::process::Meter;
 use millrace_driver::security::secure;
-use millrace_driver::stage::{Measured, Stage};
+use millrace_driver::stage::{Measured, Stage, runtime};
 use millrace_driver::stored::{MISSING, SURPLUS};
 use millrace_driver::tally::{Outcome, Tally};
 use tokio::task::JoinSet;
@@ -26,7 +27,7 @@ type Workers = JoinSet<Result<Outcome, BenchError>>;
 
 /// Runs `commits`. The tally counts each commit as one record.
 pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured, BenchError> {
-    let groups: Vec<String> = (0..options.groups).map(|number| format!("{}-{number}", stage.topic)).collect();
+    let groups: Vec<String> = (0..options.groups).map(|number| stage.client_name(number)).collect();
     let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
     let mut consumers = Vec::new();
     for group in &groups {
@@ -65,9 +66,11 @@ async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<
 
 /// Runs `transactions`.
 pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Result<Measured, BenchError> {
+    let ids: Vec<String> = (0..options.producers).map(|number| stage.client_name(number)).collect();
+    let open = Change::make(|| Ok(()), aborter(stage.bootstrap.clone(), ids.clone()))?;
     let mut producers = Vec::new();
-    for number in 0..options.producers {
-        let mut transactions = TransactionConfig::new(format!("{}-{number}", stage.topic));
+    for id in ids {
+        let mut transactions = TransactionConfig::new(id);
         transactions.force_v1 = options.force_v1;
         producers.push(secure(ProducerConfig::new(&stage.bootstrap)).connect_transactional(transactions).await?);
     }
@@ -84,6 +87,7 @@ pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Resul
     let workers = producers.into_iter().map(|producer| transact(producer, records.clone(), size, Arc::clone(&tally)));
     let workers = workers.collect();
     let mut measured = measure(stage, tally, workers).await?;
+    open.keep();
     let count = measured.tally.records() as f64 / f64::from(options.records);
     measured.outcome.higher_is_better("transactions/s", count / measured.tally.window.seconds());
     // The end offsets would count markers and aborted records too, so the records are read back.
@@ -103,6 +107,22 @@ pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Resul
     measured.outcome.fault(SURPLUS, read.saturating_sub(committed));
     reader.close().await?;
     Ok(measured)
+}
+
+/// Returns the function that aborts the transactions of `ids`. Until their timeout, they would hold up the readers of a
+/// topic that stays.
+fn aborter(bootstrap: String, ids: Vec<String>) -> impl FnOnce() + Send {
+    let abort = move || {
+        let fence = |id| secure(ProducerConfig::new(&bootstrap)).connect_transactional(TransactionConfig::new(id));
+        let runtime = runtime(1)?;
+        ids.into_iter().try_for_each(|id| Ok::<_, BenchError>(runtime.block_on(fence(id)).map(drop)?))
+    };
+    // The calling thread may belong to a runtime.
+    || {
+        if let Ok(Err(error)) = std::thread::spawn(abort).join() {
+            eprintln!("millrace-bench: cannot abort the transactions of the run: {error}");
+        }
+    }
 }
 
 async fn transact(

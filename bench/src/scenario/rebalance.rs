@@ -32,7 +32,7 @@ pub(super) fn run(
 ) -> Result<Measured, BenchError> {
     let _context = runtime.enter();
     let mut outcome = Outcome::default();
-    let mut groups: Vec<Group> = (0..options.groups).map(|at| Group::new(format!("{}-{at}", stage.topic))).collect();
+    let mut groups: Vec<Group> = (0..options.groups).map(|at| Group::new(stage.client_name(at))).collect();
     let settle = |groups: &[Group], begun| await_settled(groups, stage, begun, options.session_timeout + TIMEOUT);
     let meter = Meter::start(&stage.pids);
     let start = now_ns();

@@ -1,13 +1,12 @@
 //! Guards for child processes, temporary folders and topics. They are cleaned up on drop, and also on SIGINT or SIGTERM.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError, RwLock};
-use std::task::Poll;
+use std::task::{Context, Waker};
 
 use millrace_kit::Process;
 use tokio::signal::unix::{SignalKind, signal};
@@ -28,7 +27,10 @@ pub(crate) fn watch() {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
         // The handlers are in place before the caller goes on.
         let mut first = Box::pin(interrupted());
-        let has_come = runtime.block_on(poll_fn(|context| Poll::Ready(first.as_mut().poll(context).is_ready())));
+        let has_come = {
+            let _context = runtime.enter();
+            first.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
         std::thread::spawn(move || {
             if !has_come {
                 runtime.block_on(first);

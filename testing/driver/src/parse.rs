@@ -87,7 +87,10 @@ pub fn report_file(text: &str) -> Result<PathBuf, String> {
 /// Parses `key=value`. The key must not be empty.
 pub fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
+    // Brokers take no units.
+    let is_size = key.ends_with(".bytes") && value.parse::<i64>().is_err();
+    let bytes = if is_size { quantity(value, &BYTES, 1.0) } else { None };
+    Ok((key.to_owned(), bytes.map_or_else(|| value.to_owned(), |bytes| format!("{bytes:.0}"))))
 }
 
 #[cfg(test)]
@@ -96,6 +99,8 @@ mod tests {
 
     #[test]
     fn sizes_and_times_take_units() {
+        let values = ["segment.bytes=16MiB", "retention.bytes=-1", "x=1k"].map(|text| key_value(text).unwrap().1);
+        assert_eq!(values, ["16777216", "-1", "1k"]);
         let sizes = ["100", "1KiB", "1 kb", "1.5MiB", "1e3", "1_000"].map(bytes(1..=2 << 20));
         assert_eq!(sizes, [100, 1024, 1000, 1_572_864, 1000, 1000].map(Ok));
         assert_eq!(["64", "2GiB"].map(mebibytes(1..=4096)), [Ok(64), Ok(2048)]);

@@ -52,6 +52,13 @@ pub fn runtime(threads: usize) -> Result<Runtime, BenchError> {
     built.map_err(|source| BenchError::Io { address: "this process".to_owned(), operation: "start tokio", source })
 }
 
+impl Stage {
+    /// Returns a name for a group or a transactional id. Beside a user's topic, it must not be one of the user's own.
+    pub fn client_name(&self, number: impl std::fmt::Display) -> String {
+        format!("millrace-bench-{}-{number}", self.topic.trim_start_matches("millrace-bench-"))
+    }
+}
+
 /// Creates a second topic for the time of `work`, which gets its name.
 pub fn with_topic(
     stage: &Stage,
