@@ -47,7 +47,7 @@ enum Command {
     },
     /// Lint a change, and run the tests of its crates, some seeds and some tests of real processes.
     Test(change::Options),
-    /// Run all checks that a release must pass, or some of them. Takes about two hours.
+    /// Run all checks that a release must pass, or some of them.
     ReleaseCheck(release::Options),
     /// Run the sweeps of the simulator and its newest stored seeds, in the profile `sim`. `ci` includes this.
     Sweeps,
