@@ -211,7 +211,10 @@ fn counts(image: &Image, directory: &Directory) -> BTreeMap<BrokerId, Counts> {
 
 /// The load of the broker `id`, if it is this one. A single broker has no peer port, and so no gossip.
 fn own_load(caller: &Caller, image: &Image, id: BrokerId) -> Option<BrokerLoad> {
-    let rate = history::own_write_rate(caller).filter(|_| id == caller.me())?;
+    if id != caller.me() {
+        return None;
+    }
+    let rate = history::own_write_rate(caller)?;
     let (stored_bytes, _) = caller.node.directory.stored_bytes();
     Some(BrokerLoad { metadata_epoch: image.epoch(), stored_bytes, bytes_per_second: rate as u64 })
 }
