@@ -54,7 +54,8 @@ def plain(value: Any) -> Any:
         return [plain(item) for item in value]
     if hasattr(value, "payload"):
         return list(value.payload.read())
-    return value.to_dict() if hasattr(value, "to_dict") else value
+    # The model of a union returns a list of models, if that is the variant.
+    return plain(value.to_dict()) if hasattr(value, "to_dict") else value
 
 
 def model(kind: Any, body: Any) -> Any:
