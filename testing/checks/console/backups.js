@@ -76,7 +76,7 @@ async function undoReset(visit, cluster, audit) {
   await openPoint(visit);
   await visit.page.locator("main").getByRole("link", { name: "Groups", exact: true }).click();
   // The broker can check this tiered topic, so a mock answers the dialog's first dry run.
-  const json = { point: "mock", applied: false, offsets: [], skipped: [], unchecked: ["plain"] };
+  const json = { point: "mock", applied: false, offsets: [], skipped: [], changelogs: [], unchecked: ["plain"] };
   const unchecked = (route) => route.fulfill({ json });
   await visit.page.route("**/groups/auditors/restore", unchecked, { times: 1 });
   await visit.click("Restore auditors");

@@ -27,13 +27,16 @@ export class Outlook extends Component {
 }
 
 const FIELDS = {
-  " with --as": "", " with --point": "", "let --replace delete it": 'select "Delete the topic"',
-  "add --accept-loss": 'select "Accept partitions"', "Add --config retention.ms=-1": 'Select "Keep records of any age"',
+  " with `new_name`": "",
+  " with `point`": "",
+  "let `replace` delete it": 'select "Delete the topic"',
+  "add `accept_loss`": 'select "Accept partitions"',
+  "Add `configs` retention.ms=-1": 'Select "Keep records of any age"',
 };
 
-/** The broker's refusals name the command's flags, which are fields here. */
-function withoutFlags({ message }) {
-  throw new Error(Object.entries(FIELDS).reduce((text, [flag, words]) => text.replace(flag, words), message));
+/** The broker's refusals name the fields of the request, which have labels here. */
+function withLabels({ message }) {
+  throw new Error(Object.entries(FIELDS).reduce((text, [field, words]) => text.replace(field, words), message));
 }
 
 export function restoreTopic(point, { name, deleted }) {
@@ -43,7 +46,7 @@ export function restoreTopic(point, { name, deleted }) {
       point: point.path, new_name: target.trim(), replace: Boolean(replace), accept_loss: Boolean(loss),
       configs: keep ? { "retention.ms": "-1" } : {}, dry_run: isDry,
     },
-  }).catch(withoutFlags);
+  }).catch(withLabels);
   const check = async (values) => {
     const { partitions, groups, changelogs, expired } = await order(values, true);
     return `This restores ${plural(offsetsIn(partitions), "offset")}, and moves ${plural(groups.length, "group")}.` +
