@@ -93,9 +93,17 @@ pub trait Topics<Via> {
     fn topic_names(&self) -> Vec<&str>;
 }
 
-impl<S: AsRef<str>> Topics<Moved> for [S] {
+// With one implementation for all `AsRef<str>`, the items of `names.iter().map(AsRef::as_ref).collect::<Vec<_>>()` would
+// have no type. Programs of earlier releases pass such lists.
+impl Topics<Moved> for [&str] {
     fn topic_names(&self) -> Vec<&str> {
-        self.iter().map(AsRef::as_ref).collect()
+        self.to_vec()
+    }
+}
+
+impl Topics<Moved> for [String] {
+    fn topic_names(&self) -> Vec<&str> {
+        self.iter().map(String::as_str).collect()
     }
 }
 

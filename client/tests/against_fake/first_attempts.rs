@@ -63,6 +63,7 @@ async fn a_subscription_takes_any_list_of_names() {
         consumer.subscribe(&[&topics[0]]),
         consumer.subscribe(&[&topics[0], "u"]),
         consumer.subscribe(&["u", &topics[0]]),
+        consumer.subscribe(&topics.iter().map(AsRef::as_ref).collect::<Vec<_>>()),
         consumer.subscribe(slice),
         consumer.subscribe(&slice),
         consumer.subscribe(&TOPICS),
