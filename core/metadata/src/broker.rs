@@ -71,10 +71,6 @@ impl Broker {
     /// value is the incarnation that the copy has last registered.
     pub const COPY_OF: &str = "copy.of";
 
-    /// The entry of [`Self::policy`] by which a process states that it knows `leader.preferred.racks` and the
-    /// `auto.rebalance.` keys. Release 0.1.4 has the same feature level, and does not.
-    pub const KNOWS_PLACEMENT: &str = "placement.keys";
-
     /// The entry that the planner puts in the place of a true claim. The value is the incarnation that has made it.
     pub(crate) const MOVED: &str = "moved.in";
 

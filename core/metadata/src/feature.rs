@@ -143,6 +143,10 @@ features! {
 
     /// Streams groups (KIP-1071).
     StreamsGroups = 5,
+
+    /// `leader.preferred.racks` and the `auto.rebalance.` keys as settings of the cluster. With one of them set, an
+    /// earlier release would refuse every change of those settings.
+    PlacementKeys = 5,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

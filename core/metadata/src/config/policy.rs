@@ -45,16 +45,15 @@ impl BrokerConfig {
         set.or_else(|| self.get(MEMORY_BUDGET_BYTES).map(|_| self.memory(Share::Replicas) / REPLICA_BYTES))
     }
 
-    /// The values that are set for [`POLICY_KEYS`] and for the safety switches, the limit of replicas, the lack of a
-    /// remote store, and [`Broker::KNOWS_PLACEMENT`].
+    /// The values that are set for [`POLICY_KEYS`] and for the safety switches, the limit of replicas, and the lack of
+    /// a remote store.
     #[must_use]
     pub fn policy(&self) -> BTreeMap<String, String> {
         let defaults = POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.values.get(*key)?.clone())));
         let named = switches::shared().filter_map(|switch| Some((switch.key.name.to_owned(), switch.named(self)?)));
         let limit = self.max_replicas().map(|count| (MAX_REPLICAS.name.to_owned(), count.to_string()));
         let no_store = (!self.has_store()).then(|| (Broker::NO_STORE.to_owned(), "true".to_owned()));
-        let placement = (Broker::KNOWS_PLACEMENT.to_owned(), "true".to_owned());
-        defaults.chain(named).chain(limit).chain(no_store).chain([placement]).collect()
+        defaults.chain(named).chain(limit).chain(no_store).collect()
     }
 }
 

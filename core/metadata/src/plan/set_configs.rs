@@ -4,7 +4,6 @@ use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
 use super::{CommandPlan, apps, client_metrics, duplicates, group_config, kinds, topic_config};
-use crate::broker::Broker;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{
     GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS, GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
@@ -119,26 +118,10 @@ pub(super) fn broker(
             return Err(ItemError::new(ErrorCode::InvalidRequest, text));
         }
         overrides.insert(key.clone(), broker_value(&key, &value, image)?);
-        if !current.contains_key(&key) {
-            check_known_to_all(image, &key)?;
-        }
     }
     check_assignment_intervals(image, current, &overrides)?;
     check_inherited_policy(image, id, current, &overrides)?;
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
-}
-
-/// Refuses to add a key that some broker does not know. That broker would refuse every later change of the cluster's
-/// settings, since it checks all that are set (membership U5).
-fn check_known_to_all(image: &Image, key: &str) -> Result<(), ItemError> {
-    let is_recent = key == LEADER_PREFERRED_RACKS.name || key.starts_with("auto.rebalance.");
-    let is_earlier = |broker: &&Broker| is_recent && !broker.policy.contains_key(Broker::KNOWS_PLACEMENT);
-    let Some(Broker { id, .. }) = image.brokers().values().find(is_earlier) else { return Ok(()) };
-    let text = format!(
-        "Cannot update these configs dynamically: Set({key}). Broker {id} runs an earlier release. Upgrade all brokers \
-         first."
-    );
-    Err(ItemError::new(ErrorCode::InvalidRequest, text))
 }
 
 /// Refuses a `new` default interval of assignments outside the bounds for groups. An `old` one may stay there, since
@@ -225,12 +208,14 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     }
     let is_new = key == REPLICA_ALTER_LOG_DIRS_RATE.name
         || (key == LOG_RETENTION_BYTES.name && value.parse().is_ok_and(|bytes: i64| bytes < -1));
+    let is_of_placement = key == LEADER_PREFERRED_RACKS.name || key.starts_with("auto.rebalance.");
     if (POLICY_KEYS.contains(&key) && !image.membership().supports(Feature::SharedDefaults))
         || (key.ends_with(".throttled.rate") && !image.membership().supports(Feature::ThrottledRates))
         || (key.starts_with("broker.lost.timeout") && !image.membership().supports(Feature::LostBrokers))
         || (is_new && !image.membership().supports(Feature::DerivedSettings))
         || (key == TOPIC_RULES.name && !image.membership().supports(Feature::TopicRules))
         || (NEWLY_DYNAMIC.contains(&key) && !image.membership().supports(Feature::Kafka44Keys))
+        || (is_of_placement && !image.membership().supports(Feature::PlacementKeys))
     {
         let text = format!(
             "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."

@@ -84,7 +84,7 @@ impl World {
                 role: BrokerRole::Data,
                 peer: None,
                 feature_level: FEATURE_LEVEL,
-                policy: [(Broker::KNOWS_PLACEMENT.to_owned(), "true".to_owned())].into(),
+                policy: BTreeMap::new(),
             })
         };
         let assigned = |number: i32| Assignment::new((0..3).map(|rank| BrokerId((number + rank) % 3 + 1)).collect());

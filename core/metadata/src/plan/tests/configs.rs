@@ -320,34 +320,18 @@ fn the_budget_limits_the_configurations_of_groups() {
 }
 
 #[test]
-fn the_keys_of_placement_wait_for_the_last_broker_of_an_earlier_release() {
-    use crate::membership::{FEATURE_LEVEL, MembershipChange};
-    let register = |cluster: &mut Cluster, id, is_upgraded: bool| {
-        let policy = if is_upgraded { crate::config::BrokerConfig::default().policy() } else { [].into() };
-        let broker = crate::Broker { policy, ..crate::image::tests::broker(id) };
-        apply(&mut cluster.image, &crate::Entry::new(vec![crate::Change::RegisterBroker(broker)])).unwrap();
+fn the_keys_of_placement_change_after_the_finalization() {
+    let set = |level, key, value| {
+        step(&mut super::tiering::at_level(level, &[]), ConfigResource::Broker(None), &[(key, Set, Some(value))])
     };
-    let set =
-        |cluster: &mut Cluster, key, value| step(cluster, ConfigResource::Broker(None), &[(key, Set, Some(value))]);
     for (key, value) in [
         ("auto.rebalance.bytes.per.second", "1048576"),
         ("auto.rebalance.delay.ms", "60000"),
         ("auto.rebalance.enable", "true"),
         ("leader.preferred.racks", "a"),
     ] {
-        let mut cluster = Cluster::new(2, &[]);
-        let finalized = crate::Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
-        apply(&mut cluster.image, &crate::Entry::new(vec![finalized])).unwrap();
-        register(&mut cluster, 1, true);
-        let (code, message) = set(&mut cluster, key, value).unwrap_err();
-        assert!(code == ErrorCode::InvalidRequest && message.contains("Broker 2 runs an earlier release"), "{message}");
-        register(&mut cluster, 2, true);
-        assert_eq!(set(&mut cluster, key, value), Ok(()));
-
-        // After a return to the earlier release, an upgraded broker can still change settings and remove the key.
-        register(&mut cluster, 2, false);
-        assert_eq!(set(&mut cluster, "num.partitions", "3"), Ok(()));
-        assert_eq!(step(&mut cluster, ConfigResource::Broker(None), &[(key, Delete, None)]), Ok(()));
+        assert!(set(4, key, value).unwrap_err().1.contains("millrace cluster finalize"), "{key}");
+        assert_eq!(set(5, key, value), Ok(()), "{key}");
     }
 }
 

@@ -78,9 +78,6 @@ fn each_key_of_each_resource_reads_back() {
         (ConfigResource::ClientMetrics("m".into()), config::CLIENT_METRICS_KEYS.iter().collect()),
     ];
     let mut cluster = at_level(FEATURE_LEVEL, &[]);
-    let policy = pairs(&format!("{}=true", crate::Broker::KNOWS_PLACEMENT));
-    let upgraded = crate::Broker { policy, ..cluster.image.broker(BrokerId(1)).unwrap().clone() };
-    apply(&mut cluster.image, &crate::Entry::new(vec![crate::Change::RegisterBroker(upgraded)])).unwrap();
     for (resource, keys) in resources {
         let before = described(&cluster.image, &resource);
         for key in keys.into_iter().filter(|key| key.name != config::DEAD_LETTER_USER.name) {
