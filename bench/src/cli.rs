@@ -258,12 +258,12 @@ mod tests {
 
     #[test]
     fn topic_settings_and_times_are_parsed() {
-        let run =
-            single("end-to-end --rate 20000 --topic-config flush.messages=1 --duration 2.5s --warm-up 0 --pid 1,2");
+        let run = single("end-to-end --rate 20k --topic-config flush.messages=1 --duration 2.5s --warm-up 0 --pid 1,2");
         let load = run.workload.load().unwrap();
         assert_eq!(load.topic.topic_config, [("flush.messages".to_owned(), "1".to_owned())]);
         assert_eq!((load.duration, load.warm_up), (Duration::from_millis(2500), Duration::ZERO));
         assert_eq!(run.target().pids, [1, 2]);
+        assert_eq!(run.workload.rate(), Some(20_000.0));
     }
 
     #[test]

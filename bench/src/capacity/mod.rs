@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::{IS_LIMIT, TOO_SLOW};
-use millrace_driver::parse::millis;
+use millrace_driver::parse::{millis, whole_rate};
 use millrace_driver::tally::UNANSWERED;
 use serde::Serialize;
 
@@ -38,11 +38,11 @@ pub(crate) struct Capacity {
     #[arg(long)]
     end_to_end: bool,
     /// Records per second in the first run. A good guess saves runs.
-    #[arg(long, default_value_t = 4_000, value_parser = clap::value_parser!(u32).range(1..))]
-    start_rate: u32,
+    #[arg(long, default_value_t = 4_000, value_parser = whole_rate(u32::MAX))]
+    start_rate: u64,
     /// Never send more records per second than this.
-    #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u32).range(1..))]
-    max_rate: u32,
+    #[arg(long, default_value_t = 100_000_000, value_parser = whole_rate(u32::MAX))]
+    max_rate: u64,
     #[command(flatten)]
     cluster: ClusterOptions,
     #[command(flatten)]
@@ -52,7 +52,7 @@ pub(crate) struct Capacity {
 }
 
 /// One run of the search.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 struct Step {
     /// The requested records per second.
     rate: f64,
@@ -69,10 +69,12 @@ struct Found {
     /// The name of the latency that was limited.
     latency: &'static str,
     p99_limit_ms: f64,
-    /// The highest records per second that have passed twice.
+    /// The highest records per second that have passed twice. A search that has not ended has none.
     rate: Option<f64>,
     /// Why the cluster may take more than `rate`.
     lower_bound: Option<&'static str>,
+    /// Whether the search has come to its end.
+    has_ended: bool,
     /// The runs in brief, in their order.
     steps: Vec<Step>,
     #[serde(flatten)]
@@ -89,6 +91,10 @@ impl Capacity {
         }
     }
 
+    fn write_page(&self, found: &Found) -> Result<(), BenchError> {
+        self.output.html.iter().try_for_each(|path| crate::report::write(path, &report::page(found)))
+    }
+
     /// Checks the options. Returns the lowest rate.
     fn validate(&self) -> Result<f64, BenchError> {
         self.workload(1.0).validate()?;
@@ -97,12 +103,26 @@ impl Capacity {
             "--p99 must be greater than zero"
         } else if self.load.acks == Acks::None {
             "a latency needs acknowledgements: use --acks 1 or all"
-        } else if f64::from(self.max_rate) < least {
+        } else if (self.max_rate as f64) < least {
             "at --max-rate, a run has too few records for a p99: raise it, or --duration"
         } else {
             return Ok(least);
         };
         Err(BenchError::Options(fault.to_owned()))
+    }
+}
+
+impl Found {
+    fn so_far(options: &Capacity, steps: Vec<Step>, runs: Vec<RunResult>) -> Self {
+        Self {
+            latency: runs.iter().find_map(RunResult::main_latency).map_or("ack", |(name, _)| name),
+            p99_limit_ms: options.p99.as_secs_f64() * 1e3,
+            rate: None,
+            lower_bound: None,
+            has_ended: false,
+            steps,
+            report: Report::new(runs, None, options.output.commit.clone()),
+        }
     }
 }
 
@@ -136,9 +156,7 @@ pub(crate) fn run(options: &Capacity) -> Result<(), BenchError> {
     let show = |text: &str| if to_stdout { eprintln!("{text}") } else { println!("{text}") };
     let found = find(options, &show)?;
     crate::report::show(&found, options.output.json.as_deref(), || print!("{}", report::conclusion(&found)))?;
-    if let Some(path) = &options.output.html {
-        crate::report::write(path, &report::page(&found))?;
-    }
+    options.write_page(&found)?;
     match found.rate {
         Some(_) => Ok(()),
         None if found.report.runs.iter().any(is_faulty) => Err(BenchError::Faults(1)),
@@ -147,9 +165,9 @@ pub(crate) fn run(options: &Capacity) -> Result<(), BenchError> {
     }
 }
 
-/// Passes a line to `show` after each run.
+/// After each run, passes a line to `show` and writes the page, so that Ctrl-C loses only one run.
 fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
-    let mut search = Search::new(options.start_rate.into(), options.validate()?, options.max_rate.into());
+    let mut search = Search::new(options.start_rate as f64, options.validate()?, options.max_rate as f64);
     let target = options.cluster.target();
     target.select()?;
     let p99_limit_ms = options.p99.as_secs_f64() * 1e3;
@@ -166,19 +184,14 @@ fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
         search.record(rate, step.failure.is_none());
         steps.push(step);
         runs.push(run);
+        options.write_page(&Found::so_far(options, steps.clone(), runs.clone()))?;
     }
     let lower_bound = match runs.iter().rfind(|run| run.workload.rate() == search.failed()) {
         None => Some("the search has reached --max-rate"),
         Some(run) => run.warnings.contains(IS_LIMIT).then_some("the generator was the limit at the next rate"),
     };
-    Ok(Found {
-        latency: runs.iter().find_map(RunResult::main_latency).map_or("ack", |(name, _)| name),
-        p99_limit_ms,
-        rate: if runs.iter().any(is_faulty) || steps.iter().any(Step::is_unmeasured) { None } else { search.best() },
-        lower_bound,
-        steps,
-        report: Report::new(runs, None, options.output.commit.clone()),
-    })
+    let rate = if runs.iter().any(is_faulty) || steps.iter().any(Step::is_unmeasured) { None } else { search.best() };
+    Ok(Found { rate, lower_bound, has_ended: true, ..Found::so_far(options, steps, runs) })
 }
 
 #[cfg(test)]
@@ -207,6 +220,16 @@ mod tests {
     }
 
     #[test]
+    fn the_page_has_each_run_before_the_search_ends() {
+        let (_broker, address) = fake_broker();
+        let folder = millrace_driver::owned::Folder::make(None, "capacity").unwrap();
+        let path = folder.path().join("page.html");
+        search(&address, &format!("1us --html {}", path.display()));
+        let page = std::fs::read_to_string(path).unwrap();
+        assert!(page.contains("was interrupted") && page.contains("the p99 is too high"), "{page}");
+    }
+
+    #[test]
     fn a_run_without_a_percentile_ends_the_search_and_blames_no_rate() {
         let (_broker, address) = fake_broker();
         let found = search(&address, "1h --linger 500ms");
@@ -226,7 +249,9 @@ mod tests {
         );
         let steps = vec![Step::new(1_000.0, &run, 9.0), Step::new(2_000.0, &run, 9.0)];
         let report = Report::new(vec![run.clone(), run], None, None);
-        let found = Found { latency: "ack", p99_limit_ms: 9.0, rate: Some(1_000.0), lower_bound: None, steps, report };
+        let rate = Some(1_000.0);
+        let found =
+            Found { latency: "ack", p99_limit_ms: 9.0, rate, lower_bound: None, has_ended: true, steps, report };
         let page = report::page(&found);
         assert!(page.contains("limit: 9 ms") && page.contains("result: 1000/s"), "{page}");
         assert!(page.contains("is 1000 records/s") && page.matches("<circle").count() >= 4, "{page}");

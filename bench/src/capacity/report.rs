@@ -29,6 +29,7 @@ pub(super) fn conclusion(found: &Found) -> String {
             let bound = bound.unwrap_or_default();
             format!("The highest rate within {limit} is {rate:.0} records/s, or {mb_per_s:.1} MB/s.{bound}\n")
         }
+        None if !found.has_ended => "The search is still running, or was interrupted.\n".to_owned(),
         None if runs.iter().any(is_faulty) => "The last run had a fault, so there is no result.\n".to_owned(),
         None if found.steps.iter().any(Step::is_unmeasured) => {
             "The last run had too few samples for a p99, so there is no result.\n".to_owned()

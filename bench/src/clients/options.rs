@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use millrace_driver::parse::report_file;
+use millrace_driver::parse::{report_file, whole_rate};
 use serde::Serialize;
 
 use crate::failover::Action;
@@ -26,7 +26,7 @@ pub(crate) struct Clients {
     pub(crate) trials: u32,
     /// Records per second, separated by commas. A client can behave differently at another rate.
     #[arg(long, value_delimiter = ',', default_values_t = [200, 1_000])]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(value_parser = whole_rate(100_000))]
     pub(crate) rate: Vec<u64>,
     /// Seconds of undisturbed load before the leader ends. Some clients refresh their metadata at most once in 5 s.
     #[arg(long, default_value = "6", value_parser = millrace_driver::parse::seconds)]

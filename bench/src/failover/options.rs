@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use millrace_driver::brokers::{Brokers, Launch};
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{bytes, report_file};
+use millrace_driver::parse::{bytes, report_file, whole_rate};
 use millrace_driver::values::Values;
 use rustix::process::Signal;
 use serde::Serialize;
@@ -87,7 +87,7 @@ pub(crate) struct Failover {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) trials: u32,
     /// Records per second.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 1_000, value_parser = whole_rate(1_000_000))]
     pub(crate) rate: u64,
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 100, value_parser = bytes(1..=1 << 20))]

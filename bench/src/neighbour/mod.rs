@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use clap::Args;
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{bytes, key_value, report_file, seconds};
+use millrace_driver::parse::{bytes, key_value, report_file, seconds, whole_rate};
+use millrace_driver::raw;
 use millrace_driver::security::{self, Settings};
 use millrace_driver::stats::{LatencySummary, Spread};
 use serde::Serialize;
 
-use crate::report;
+use crate::{report, settings};
 
 /// The options of `neighbour`.
 #[derive(Debug, Args)]
@@ -41,7 +42,7 @@ pub(crate) struct Neighbour {
     #[arg(long, default_value = "13", value_parser = seconds)]
     settle: Duration,
     /// Requests per second of the small producer. Each has one record of 100 bytes.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(long, default_value_t = 200, value_parser = whole_rate(100_000))]
     rate: u64,
     /// Connections of the greedy client.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1_000))]
@@ -80,6 +81,8 @@ struct Figure {
     /// The times from the moment at which a request of the small producer was due until its acknowledgement.
     latency: LatencySummary,
     greedy_megabytes_per_second: f64,
+    /// The settings that were in effect before the phase set its quota.
+    settings: raw::settings::Settings,
 }
 
 /// Runs all rounds, and writes the latencies.
@@ -108,6 +111,9 @@ pub(crate) fn run(options: &Neighbour) -> Result<(), BenchError> {
             let p50 = column(|it| it.latency.p50_us as f64 / 1e3);
             let p99 = column(|it| it.latency.p99_us as f64 / 1e3);
             println!("{name:<18} {p50:>24} {p99:>24} {:>24}", column(|it| it.greedy_megabytes_per_second));
+        }
+        if let Some(figure) = figures.last() {
+            println!("settings: {}", settings::summary(&figure.settings));
         }
     })
 }

@@ -10,7 +10,7 @@ use millrace_client::record::{BatchBuilder, RecordFields};
 use millrace_driver::clock::{self, Window, now_ns};
 use millrace_driver::error::BenchError;
 use millrace_driver::owned::Change;
-use millrace_driver::raw::{Cluster, Connection, Led};
+use millrace_driver::raw::{Cluster, Connection, Led, settings};
 use millrace_driver::security::Settings;
 use millrace_driver::stats::Latencies;
 use millrace_driver::stored::Stored;
@@ -37,17 +37,16 @@ pub(super) fn run(options: &Neighbour, greedy: &Settings, round: u16, beside: Be
     let mut cluster = Cluster::open(&options.bootstrap)?;
     let create = || cluster.create_plain(&name, PARTITIONS, -1, &options.topic_config);
     let _topic = Change::topic(&options.bootstrap, &name, false, create)?;
-    let measured = cluster.leaders(&name).and_then(|leaders| {
-        let led = leaders.into_iter().max_by_key(|led| led.partitions.len()).ok_or(BenchError::Worker)?;
-        if beside != Beside::GreedyWithQuota {
-            return measure(options, greedy, &name, &led, beside, WARM_UP);
-        }
+    let led = cluster.leaders(&name)?.into_iter().max_by_key(|led| led.partitions.len()).ok_or(BenchError::Worker)?;
+    let settings = settings::read(&options.bootstrap, &name)?;
+    let (latencies, bytes) = if beside == Beside::GreedyWithQuota {
         let _quota = Change::make(|| set_quota(&led.address, &name, Some(options.quota)), remover(&led, &name))?;
-        measure(options, greedy, &name, &led, beside, options.settle)
-    });
-    let (latencies, bytes) = measured?;
+        measure(options, greedy, &name, &led, beside, options.settle)?
+    } else {
+        measure(options, greedy, &name, &led, beside, WARM_UP)?
+    };
     let greedy_megabytes_per_second = bytes as f64 / 1e6 / options.duration.as_secs_f64();
-    Ok(Figure { round, beside, latency: latencies.summary(), greedy_megabytes_per_second })
+    Ok(Figure { round, beside, latency: latencies.summary(), greedy_megabytes_per_second, settings })
 }
 
 fn remover(led: &Led, client_id: &str) -> impl FnOnce() + Send + use<> {

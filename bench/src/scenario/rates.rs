@@ -12,9 +12,10 @@ use millrace_driver::generator::Generator;
 use millrace_driver::owned::Change;
 use millrace_driver::process::Meter;
 use millrace_driver::security::secure;
-use millrace_driver::stage::{Measured, Stage, runtime};
+use millrace_driver::stage::{Measured, Stage};
 use millrace_driver::stored::{MISSING, SURPLUS};
 use millrace_driver::tally::{Outcome, Tally};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::{Commits, Transactions, admin};
@@ -29,6 +30,10 @@ type Workers = JoinSet<Result<Outcome, BenchError>>;
 pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured, BenchError> {
     let groups: Vec<String> = (0..options.groups).map(|number| stage.client_name(number)).collect();
     let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
+    // A commit after the deletion would create its group again. So the undo takes all permits, and returns none.
+    let permits = Arc::new(Semaphore::new(groups.len()));
+    let _groups =
+        Change::with_client("delete the groups", delete(stage.clone(), groups.clone(), Arc::clone(&permits)))?;
     let mut consumers = Vec::new();
     for group in &groups {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
@@ -40,15 +45,25 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
         consumers.push(consumer);
     }
     let tally = Arc::new(Tally::new(Window::new(now_ns(), options.warm_up, options.duration)));
-    let workers = consumers.into_iter().map(|consumer| commit(consumer, partitions.clone(), Arc::clone(&tally)));
-    let workers = workers.collect();
+    let work = |consumer| commit(consumer, partitions.clone(), Arc::clone(&tally), Arc::clone(&permits));
+    let workers = consumers.into_iter().map(work).collect();
     let mut measured = measure(stage, tally, workers).await?;
     measured.outcome.higher_is_better("commits/s", measured.tally.records() as f64 / measured.tally.window.seconds());
-    admin(stage).await?.delete_groups(&groups.iter().map(String::as_str).collect::<Vec<_>>()).await?;
     Ok(measured)
 }
 
-async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<Tally>) -> Result<Outcome, BenchError> {
+async fn delete(stage: Stage, groups: Vec<String>, permits: Arc<Semaphore>) -> Result<(), BenchError> {
+    permits.acquire_many(groups.len() as u32).await.map_err(|_| BenchError::Worker)?.forget();
+    admin(&stage).await?.delete_groups(&groups.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+    Ok(())
+}
+
+async fn commit(
+    consumer: Consumer,
+    partitions: Vec<TopicPartition>,
+    tally: Arc<Tally>,
+    permits: Arc<Semaphore>,
+) -> Result<Outcome, BenchError> {
     let mut outcome = Outcome::default();
     let mut offsets = BTreeMap::new();
     for offset in 1i64.. {
@@ -57,6 +72,7 @@ async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<
             break;
         }
         offsets = partitions.iter().map(|partition| (partition.clone(), offset.into())).collect();
+        let _permit = permits.acquire().await;
         consumer.commit_offsets(&offsets).await?;
         completed(&tally, &mut outcome, "commit", begun, 1, 0);
     }
@@ -67,7 +83,7 @@ async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<
 /// Runs `transactions`.
 pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Result<Measured, BenchError> {
     let ids: Vec<String> = (0..options.producers).map(|number| stage.client_name(number)).collect();
-    let open = Change::make(|| Ok(()), aborter(stage.bootstrap.clone(), ids.clone()))?;
+    let open = Change::transactions(&stage.bootstrap, ids.clone())?;
     let mut producers = Vec::new();
     for id in ids {
         let mut transactions = TransactionConfig::new(id);
@@ -107,22 +123,6 @@ pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Resul
     measured.outcome.fault(SURPLUS, read.saturating_sub(committed));
     reader.close().await?;
     Ok(measured)
-}
-
-/// Returns the function that aborts the transactions of `ids`. Until their timeout, they would hold up the readers of a
-/// topic that stays.
-fn aborter(bootstrap: String, ids: Vec<String>) -> impl FnOnce() + Send {
-    let abort = move || {
-        let fence = |id| secure(ProducerConfig::new(&bootstrap)).connect_transactional(TransactionConfig::new(id));
-        let runtime = runtime(1)?;
-        ids.into_iter().try_for_each(|id| Ok::<_, BenchError>(runtime.block_on(fence(id)).map(drop)?))
-    };
-    // The calling thread may belong to a runtime.
-    || {
-        if let Ok(Err(error)) = std::thread::spawn(abort).join() {
-            eprintln!("millrace-bench: cannot abort the transactions of the run: {error}");
-        }
-    }
 }
 
 async fn transact(

@@ -3,7 +3,7 @@
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
 use millrace_driver::error::BenchError;
-use millrace_driver::parse::{bytes, mebibytes};
+use millrace_driver::parse::{bytes, mebibytes, rate};
 use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
 
@@ -111,7 +111,7 @@ pub(crate) struct Produce {
     #[serde(flatten)]
     pub(crate) load: Load,
     /// Records per second over all connections. By default, as many as the cluster accepts.
-    #[arg(long)]
+    #[arg(long, value_parser = rate)]
     pub(crate) rate: Option<f64>,
     /// Partitions in one request of the raw client, with a batch each. At most those of one connection.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000))]
@@ -144,7 +144,7 @@ pub(crate) struct EndToEnd {
     #[serde(flatten)]
     pub(crate) load: Load,
     /// Records per second over all partitions.
-    #[arg(long, default_value_t = 1000.0)]
+    #[arg(long, default_value_t = 1000.0, value_parser = rate)]
     pub(crate) rate: f64,
     /// Meanwhile, read a second topic with 30 partitions and so many MiB repeatedly, at full speed.
     #[arg(long, value_parser = mebibytes(1..=1 << 20))]

@@ -21,6 +21,9 @@ const MIB: f64 = 1_048_576.0;
 const SECONDS: [(&[&str], f64); 5] =
     [(&["us", "µs"], 1e-6), (&["ms"], 1e-3), (&["s", "sec"], 1.0), (&["m", "min"], 60.0), (&["h"], 3600.0)];
 
+/// The units of rates, in records per second.
+const RATES: [(&[&str], f64); 2] = [(&["k"], 1e3), (&["m"], 1e6)];
+
 /// Parses a number with one of `units` in any letter case. Without a unit, it counts in `plain`.
 fn quantity(text: &str, units: &[(&[&str], f64)], plain: f64) -> Option<f64> {
     let text = text.trim().to_lowercase();
@@ -71,6 +74,20 @@ fn size(text: &str, unit: f64, name: &str, range: &RangeInclusive<u32>) -> Resul
     Ok(count as u32)
 }
 
+/// Parses a number per second, such as `500`, `20k` or `1.5M/s`.
+pub fn rate(text: &str) -> Result<f64, String> {
+    let number = text.trim().strip_suffix("/s").unwrap_or(text);
+    quantity(number, &RATES, 1.0).ok_or_else(|| "expected a number per second, such as 500 or 20k".to_owned())
+}
+
+/// Returns a parser of a whole number per second, from 1 to `most`.
+pub fn whole_rate(most: u32) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    move |text| match rate(text)?.round() {
+        rate if (1.0..=f64::from(most)).contains(&rate) => Ok(rate as u64),
+        _ => Err(format!("expected 1 to {most} per second")),
+    }
+}
+
 /// Parses the path of a report, or `-`. A file that cannot be written would otherwise be noticed after the run.
 pub fn report_file(text: &str) -> Result<PathBuf, String> {
     let path = Path::new(text);
@@ -110,6 +127,12 @@ mod tests {
             [2_500, 500, 120_000].map(|ms| Ok(Duration::from_millis(ms)))
         );
         assert_eq!(["5", "5ms", "0.005s"].map(millis), [5; 3].map(|ms| Ok(Duration::from_millis(ms))));
+    }
+
+    #[test]
+    fn rates_take_thousands_and_millions() {
+        assert_eq!(["500", "20k", "1.5M/s", "2 K"].map(whole_rate(2_000_000)), [500, 20_000, 1_500_000, 2_000].map(Ok));
+        assert!(["", "0", "3m", "1kb", "nan"].map(whole_rate(2_000_000)).iter().all(Result::is_err));
     }
 
     #[test]

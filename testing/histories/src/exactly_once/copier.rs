@@ -62,8 +62,15 @@ pub fn run_copier(options: &Copier) -> Result<(), BenchError> {
     Ok(())
 }
 
+impl Copier {
+    /// Returns the copier's transactional id.
+    pub(super) fn name(&self) -> String {
+        format!("{}-copier-{}", self.input, self.number)
+    }
+}
+
 async fn copy(options: &Copier) -> Result<(), ClientError> {
-    let name = format!("{}-copier-{}", options.input, options.number);
+    let name = options.name();
     let mut transactions = TransactionConfig::new(&name);
     transactions.timeout = options.timeout;
     transactions.force_v1 = options.number % 2 == 1;

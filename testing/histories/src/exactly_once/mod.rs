@@ -22,6 +22,7 @@ use millrace_client::TopicPartition;
 use millrace_driver::clock::{Window, now_ns, since};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
+use millrace_driver::owned::Change;
 use millrace_driver::process::Meter;
 use millrace_driver::security;
 use millrace_driver::stage::{Killable, Measured, Stage, with_topic};
@@ -71,6 +72,7 @@ fn copy(
         timeout,
         table: table.map(str::to_owned),
     };
+    let open = Change::transactions(&stage.bootstrap, (0..options.copiers).map(|at| copier(at).name()).collect())?;
     let mut copiers = Copiers::start((0..options.copiers).map(copier))?;
     let tally = Tally::new(Window::new(now_ns(), Duration::ZERO, options.duration));
     let progress = Arc::new(Progress { tally, sent: 0.into(), copied: 0.into(), are_copiers_gone: false.into() });
@@ -102,6 +104,7 @@ fn copy(
         longest = longest.max(wait);
         ends.insert(partition, stable.offset);
     }
+    open.keep();
     outcome.lower_is_better("longest standstill of a last stable offset, s", longest.as_secs_f64());
     // The verifier has ended if nobody receives, and the next line returns its error.
     let _ignored = send_ends.send(ends);

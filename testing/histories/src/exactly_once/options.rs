@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use millrace_driver::parse::seconds;
+use millrace_driver::parse::{seconds, whole_rate};
 use millrace_driver::stage::Protocol;
 use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub struct ExactlyOnce {
     #[serde(flatten)]
     pub topic: TopicOptions,
     /// Input records per second.
-    #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u64).range(1..=10_000_000))]
+    #[arg(long, default_value_t = 5_000, value_parser = whole_rate(10_000_000))]
     pub(super) rate: u64,
     /// Seconds of input.
     #[arg(long, default_value = "60", value_parser = seconds)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use millrace_driver::parse::report_file;
+use millrace_driver::parse::{report_file, whole_rate};
 use serde::Serialize;
 
 use super::faults::Kind;
@@ -83,7 +83,7 @@ pub(crate) struct Run {
     #[arg(default_value_if("keys", "true", "1"))]
     pub(crate) partitions: i32,
     /// Records per second of each process.
-    #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    #[arg(long, default_value_t = 250, value_parser = whole_rate(10_000))]
     pub(crate) rate: u64,
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(32..=65_536))]
