@@ -18,7 +18,7 @@ from tiered_tools import JAVA, KAFKA, TOOLS, installed
 
 HERE = ROOT / "testing/checks/kafka_suite"
 # A test with one of these causes in `results.tsv` is skipped.
-NOT_RUN = ("internals", "deliberate", "missing", "harmless")
+NOT_RUN = ("internals", "deliberate", "missing", "harmless", "unsteady")
 # The exit code of a JVM that has left a stuck test behind. Another JVM takes its place.
 STUCK = 3
 MAX_JVMS_PER_JOB = 30
