@@ -1,9 +1,9 @@
 """Soaks three secured brokers at a distance, under all kinds of clients.
 
 It runs three brokers with TLS and logins for 55 minutes, and delays the traffic between them as if they were far
-apart. Its clients use tiered storage, transactions, a queue, locks and schemas. The brokers begin on the last
-release, are upgraded, and are rolled back. They are then upgraded again, the upgrade is finalized, and they are
-killed in turn.
+apart. Its clients use tiered storage, transactions, a queue, locks, schemas and Kafka Streams. The brokers begin on
+the last release, are upgraded, and are rolled back. They are then upgraded again, the upgrade is finalized, and they
+are killed in turn.
 
 The soak checks the recorded requests and results of each workload for correctness. It also compares the second and
 the last quarter of its two final phases. Between them, a running broker may gain at most 6 MiB of memory, 8 file
@@ -15,8 +15,14 @@ happened, with this outcome:
 - A slow disk, a lossy link, a wrong clock. Before the finalization: all clients make progress, even while one broker
   still runs the last release. After it: in addition, the health report names the degraded broker, and other brokers
   take over its leaderships.
-- An operator's mistake. Before the finalization: the restore of a deleted topic is refused. After it: a deleted
-  topic, deleted records and a group's reset offsets are restored while a broker is degraded.
+- An operator's mistake. Before the finalization: one release undoes a mistake that was made on the other. After it: a
+  deleted topic, deleted records and a group's reset offsets are restored while a broker is degraded.
+- A broker that stalls for up to 1.5 s. Beside the last release: all clients make progress. Once all brokers are
+  upgraded: in addition, no leader changes, and no broker is degraded.
+- A streams group. Before the finalization: it is refused, and the application counts in a classic group. After it:
+  the application goes on in a streams group, and counts each record once.
+- A lopsided topic. Before the finalization: the automatic rebalance is refused, and nothing moves. After it: the
+  cluster spreads the topic by itself, also between kills.
 - A user who exceeds a quota and fills pools. Before the finalization: that user is throttled and refused, other users
   are not, and both releases can start with that user's data. After it: that user is refused in the same way while a
   broker is degraded.
@@ -24,11 +30,11 @@ happened, with this outcome:
   letter. After it: in addition, a job of `millrace queue work` runs only once, and so does a share consumer's job
   unless a leader changes.
 
-With `--minutes 0`, the soak still goes through all upgrades and events, in about ten minutes. That is too short to
-tell whether the use of resources stops growing, so it omits that check.
+With `--minutes 0`, the soak still goes through all upgrades and events, in about a quarter of an hour. That is too
+short to tell whether the use of resources stops growing, so it omits that check.
 
-The logs and histories of a failed run stay in `target/checks/soak-logs`. It needs root, Go, and `millrace-bench` for
-the distance.
+The logs and histories of a failed run stay in `target/checks/soak-logs`. It needs root, Go, Java, and
+`millrace-bench` for the distance.
 """
 
 from __future__ import annotations
@@ -59,6 +65,10 @@ from soak_http import Keys, Schemas, checker
 from soak_jobs import SlowJobs
 from soak_kafka import Log, Queue, Transactions, Workload, await_metadata
 from soak_people import MISTAKES, POOLS, Greed, Operator, add_user
+from soak_rebalance import Rebalance
+from soak_stalls import Stalls
+from soak_streams import Streams
+from streams import class_path
 from tiered import metric, run
 from tiered_clients import repeating
 from tiered_stores import S3
@@ -71,7 +81,7 @@ T = TypeVar("T")
 
 ROUND_TRIP_MS = 4
 MIXED_FAULT_SECONDS = 10
-WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas]
+WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas, Streams]
 # The minutes of each phase in a run of 55. A kill hides a leak, so the last two phases have brokers that keep running.
 # The spared broker shows what failovers leave behind, and the calm shows what the clients do.
 PHASES = {
@@ -110,6 +120,7 @@ SETTINGS = [
     "default.replication.factor=3",
     "min.insync.replicas=2",
     "schema.registry.enable=true",
+    *POOLS,
 ]
 
 
@@ -142,6 +153,7 @@ class Soak:
         self.user = add_user(cluster, "app", "--group=unused --operation=describe", *acls)
         self.rng, shared = random.Random(options.seed), (cluster, self.user, stack, options.seed)
         self.greed, self.jobs, self.operator = Greed(*shared), SlowJobs(*shared), Operator(cluster)
+        self.stalls, self.rebalance = Stalls(cluster, self.rng), Rebalance(cluster)
         self.workloads = [*(kind(*shared) for kind in WORKLOADS), self.greed, self.jobs]
         # The faults that were survived beside the old release, and those for which a broker was drained.
         self.survived: Counter[str] = Counter()
@@ -246,7 +258,6 @@ class Soak:
         if is_long:
             self.await_progress()
         broker.binary = self.options.binary if is_new else self.options.old
-        broker.flags = [flag for flag in broker.flags if flag not in POOLS] + (POOLS if is_new else [])
         self.note(f"start of broker {number} with {broker.binary}")
         self.cluster.start(broker)
         self.await_progress()
@@ -272,7 +283,6 @@ class Soak:
     def degraded(self, kind: str) -> Iterator[None]:
         """Degrades a broker for a block. All workloads must go on, and an upgraded cluster must drain the broker."""
         self.await_health()
-        # A wrong clock makes 0.1.3 delete records.
         broker = self.faults.listening if kind == "link" else self.rng.choice(self.upgraded())
         what = f"the bad {kind} of {broker.log.parent.name}"
         self.note(what)
@@ -287,6 +297,18 @@ class Soak:
         self.note(f"end of {what}")
         (self.survived if is_mixed else self.drained)[kind] += 1
 
+    def stall(self, state: str) -> None:
+        """Stalls a broker of a healthy cluster. `state` is that of the upgrade."""
+        self.await_health()
+        with self.stalls.twice(state) as what:
+            self.note(what)
+            self.await_progress()
+
+    def await_level(self) -> None:
+        """Waits until the cluster has spread the lopsided topic."""
+        self.wait("an automatic rebalance", self.rebalance.is_level)
+        self.rebalance.verify()
+
     def roll(self, seconds: float, fault: str, is_new: bool) -> None:
         """Changes the release of each broker. The fault comes while exactly one has the old release."""
         for broker in self.shuffled(self.cluster.brokers):
@@ -297,6 +319,7 @@ class Soak:
             if len(self.upgraded()) == len(self.cluster.brokers) - 1:
                 with self.degraded(fault):
                     self.operator.writer.step()
+            self.stall("upgraded" if self.upgraded() == self.cluster.brokers else "mixed")
             self.pause(end - time.monotonic())
         self.cluster.binary = self.options.binary if is_new else self.options.old
         self.await_health()
@@ -306,12 +329,14 @@ class Soak:
         first, second, third = self.shuffled(KINDS)
         with self.during("upgrade") as seconds:
             self.roll(seconds, first, is_new=True)
-            with self.degraded(self.rng.choice(KINDS)):
-                self.operator.delete_too_early()
+            self.rebalance.tilt()
+            self.rebalance.upgraded()
+            for workload in self.workloads:
+                workload.upgraded()
         with self.greed.hoard():
-            with self.during("return") as seconds:
+            with self.during("return") as seconds, self.operator.mistake(self.rng.choice(MISTAKES)):
                 self.roll(seconds, second, is_new=False)
-            with self.during("second upgrade") as seconds:
+            with self.during("second upgrade") as seconds, self.operator.mistake(self.rng.choice(MISTAKES)):
                 self.roll(seconds, third, is_new=True)
 
     def incidents(self) -> None:
@@ -331,6 +356,8 @@ class Soak:
         assert {broker["feature_level"] for broker in status["brokers"]} == {status["feature_level"]}, status
         for workload in self.workloads:
             workload.finalized()
+        self.rebalance.finalized()
+        self.await_level()
 
     def run(self) -> None:
         """Runs the workloads through all phases."""
@@ -345,12 +372,16 @@ class Soak:
                 self.finalize()
             with self.during("incidents") as seconds:
                 for _ in rounds(seconds):
+                    self.stall("finalized")
                     self.incidents()
             with self.during("kills") as seconds, self.jobs.command(), self.operator.mistake(self.rng.choice(MISTAKES)):
+                self.rebalance.tilt()
                 self.kill(brokers, seconds)
+                self.await_level()
             with self.during("kills with one broker spared") as seconds:
                 self.kill([broker for broker in brokers if broker is not self.spared], seconds)
             with self.during("calm"):
+                self.stall("finalized")
                 before = self.jobs.protected
                 self.wait("a slow job under steady leaders", lambda: self.jobs.protected > before)
         self.threads, self.phase = [], "verdicts"
@@ -408,6 +439,7 @@ class Soak:
         """Prints each verdict. Returns whether none has failed."""
         verdicts: dict[str, Callable[[], str]] = {type(one).__name__.lower(): one.judge for one in self.workloads}
         verdicts |= {"operator": self.operator.judge, "degraded brokers": self.judge_faults}
+        verdicts |= {"stalls": self.stalls.judge, "rebalance": self.rebalance.judge}
         verdicts["levels of the spared broker"] = partial(
             self.judge_levels, "kills with one broker spared", [self.spared]
         )
@@ -454,11 +486,13 @@ def main() -> None:
     need("build millrace-bench, or name it with --bench", str(options.bench))
     need("see https://go.dev/doc/install", "go")
     need("apt-get install gcc nftables", "cc", "nft")
+    need("apt-get install maven default-jdk-headless", "mvn", "javac")
     need_root()
     # The private network allows no downloads.
     options.old = (options.old or releases.built(RELEASES[-1])).resolve()
     seaweedfs()
     checker()
+    class_path()
     isolate()
     os.environ |= EXACT_MEMORY
     # Without a handler, this signal would leave the brokers and the store running.

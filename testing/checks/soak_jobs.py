@@ -79,7 +79,7 @@ class SlowJobs(Workload):
         for message in worker.poll(0.5):
             number = int(text(message))
             self.runs[number] += 1
-            # A repetition is quick, since no job would ever end before the finalization.
+            # A repetition is quick, so that a job ends although leaders keep changing.
             if is_first := self.runs[number] == 1:
                 time.sleep(JOB_SECONDS)
             worker.acknowledge(message, AcknowledgeType.ACCEPT)

@@ -49,6 +49,9 @@ class Workload(ABC):
     def progress(self) -> dict[str, int]:
         """Returns counts of successes, each of which rises within seconds while the cluster works."""
 
+    def upgraded(self) -> None:  # noqa: B027
+        """Tries the features that must still be refused when all brokers are upgraded for the first time."""
+
     def finalized(self) -> None:  # noqa: B027
         """Switches on the features that wait for the end of the upgrade."""
 

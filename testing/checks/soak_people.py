@@ -19,9 +19,9 @@ from tiered_clients import PARTITIONS, Writer, read_back
 from tiered_undo import committed
 
 MISTAKES = ("deletion", "truncation", "reset")
-# These pools are small enough to fill in seconds. Release 0.1.3 has neither key.
-MAX_REPLICAS, KEY_BYTES = 160, 4 << 20
-POOLS = [f"--set=max.replicas={MAX_REPLICAS}", f"--set=conditional.append.total.bytes={KEY_BYTES}"]
+# These pools are small enough to fill in seconds.
+MAX_REPLICAS, KEY_BYTES = 200, 4 << 20
+POOLS = [f"max.replicas={MAX_REPLICAS}", f"conditional.append.total.bytes={KEY_BYTES}"]
 
 
 def add_user(admin: Cluster, name: str, *acls: str) -> Cluster:
@@ -45,7 +45,6 @@ class Operator:
         create(admin, "ledger", TIERED)
         self.writer = Writer(admin, "ledger", 20)
         self.undone: Counter[str] = Counter()
-        self.lost: list[str] = []
 
     def _exists(self, topic: str) -> bool:
         status, body = self.admin.http("GET", f"/api/v1/topics/{topic}")
@@ -58,22 +57,6 @@ class Operator:
     def _reset(self, offset: int) -> None:
         self.admin.run("group", "reset-offsets", "audit", "--topic=ledger", f"--to-offset={offset}")
         self._await_offsets(offset)
-
-    def delete_too_early(self) -> None:
-        """Before the finalization nothing brings a topic back, and both commands must say so."""
-        topic = f"draft-{len(self.lost)}"
-        create(self.admin, topic, TIERED)
-        Writer(self.admin, topic).step()
-        self.admin.run("backup", "create")
-        said = self.admin.run("topic", "delete", topic, "--json")
-        assert "not finalized" in said, said
-        try:
-            said = self.admin.run("topic", "restore", topic)
-        except RuntimeError as refusal:
-            assert "finaliz" in str(refusal), refusal
-        else:
-            raise AssertionError(f"an undo has begun that the old release cannot read: {said}")
-        self.lost.append(topic)
 
     @contextmanager
     def mistake(self, kind: str) -> Iterator[None]:
@@ -105,14 +88,10 @@ class Operator:
 
     def judge(self) -> str:
         """Each mistake was undone, and has stayed so."""
-        assert self.undone.keys() == set(MISTAKES) and self.lost, f"only {self.undone} and {self.lost} have happened"
-        assert not any(map(self._exists, self.lost)), f"one of {self.lost} has come back"
+        assert self.undone.keys() == set(MISTAKES), f"only {self.undone} have happened"
         self.writer.step()
         read_back(self.admin, self.writer)
-        return (
-            f"undone {dict(self.undone)}, with all {len(self.writer.records)} records and the group's offsets; "
-            f"{len(self.lost)} undos refused before the finalization"
-        )
+        return f"undone {dict(self.undone)}, with all {len(self.writer.records)} records and the group's offsets"
 
 
 class Greed(Workload):
@@ -134,7 +113,7 @@ class Greed(Workload):
         self.throttles += event.throttle_time > 0
 
     def _step(self) -> None:
-        # A leader of the last release waits for a slow follower, so even one write a second must exceed the quota.
+        # A write can wait for a slow broker, so even one write a second must exceed the quota.
         error = send(self.flood, "hog.flood", os.urandom(8000), "one").error()
         assert not error, error
 

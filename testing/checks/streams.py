@@ -60,17 +60,22 @@ def tasks(group: Any, role: str) -> list[str]:
     return sorted(task for member in group["members"] for task in member[role])
 
 
+def class_path() -> str:
+    """Returns the class path of the application. The first call downloads its libraries."""
+    return compiled(f"kafka-streams-{KAFKA}", "Tally.java", f"org.apache.kafka:kafka-streams:{KAFKA}", SIMPLE_LOGGER)
+
+
 class Tally:
     """The instances of the application, and a program that watches their group. They all end with `stack`."""
 
     def __init__(self, cluster: Cluster, stack: ExitStack) -> None:
         self.cluster, self.stack, self.starts = cluster, stack, itertools.count()
-        library = f"org.apache.kafka:kafka-streams:{KAFKA}"
-        self.path = compiled(f"kafka-streams-{KAFKA}", "Tally.java", library, SIMPLE_LOGGER)
+        self.path = class_path()
         self.instances: dict[int, Application] = {}
-        self.watcher = self._launch("watch", {"request.timeout.ms": "5000", "default.api.timeout.ms": "10000"})
+        self.watcher = self.launch("watch", {"request.timeout.ms": "5000", "default.api.timeout.ms": "10000"})
 
-    def _launch(self, mode: str, own: dict[str, str]) -> Application:
+    def launch(self, mode: str, own: dict[str, str]) -> Application:
+        """Starts the program with its `own` properties."""
         folder = self.cluster.folder / f"{mode}-{next(self.starts)}"
         folder.mkdir()
         file = properties(folder / "client.properties", java_login(self.cluster) | own | {"client.id": folder.name})
@@ -80,9 +85,9 @@ class Tally:
         """Returns the folder with the state of an instance."""
         return self.cluster.folder / f"state-{number}"
 
-    def start(self, number: int) -> None:
+    def start(self, number: int, own: dict[str, str] | None = None) -> None:
         """Starts an instance, and does not wait for it."""
-        self.instances[number] = self._launch("count", CLIENT | {"state.dir": str(self.state(number))})
+        self.instances[number] = self.launch("count", CLIENT | {"state.dir": str(self.state(number))} | (own or {}))
 
     def kill(self, number: int) -> None:
         """Ends an instance by SIGKILL."""
@@ -169,6 +174,15 @@ def assert_counts(here: Cluster) -> int:
     return len(counts)
 
 
+def assert_owners(tally: Tally) -> None:
+    """Fails if the group has ever shown a task twice."""
+    for group in tally.descriptions():
+        active = tasks(group, "active")
+        assert len(active) == len(set(active)), f"a task has two active owners: {group}"
+        for member in group["members"]:
+            assert not set(member["active"]) & set(member["standby"]), f"a standby is beside its task: {group}"
+
+
 def through_kills(options: argparse.Namespace) -> str:
     """Runs the application under load through all faults, and judges its output, its group and its topics."""
     with Cluster(options.binary, secure=True, settings=SETTINGS + LIMITS) as here, ExitStack() as stack:
@@ -184,11 +198,7 @@ def through_kills(options: argparse.Namespace) -> str:
             tally.watcher.until("the last counts", lambda: output.has(sent))
             output.assert_once(sent)
         keys = assert_counts(here)
-        for group in tally.descriptions():
-            active = tasks(group, "active")
-            assert len(active) == len(set(active)), f"a task has two active owners: {group}"
-            for member in group["members"]:
-                assert not set(member["active"]) & set(member["standby"]), f"a standby is beside its task: {group}"
+        assert_owners(tally)
         for topic, policy in POLICIES.items():
             assert (len(ends(here, topic)), setting(here, topic, "cleanup.policy")) == (PARTITIONS, policy), topic
     return f"{len(sent)} records of {keys} keys, each counted once"
