@@ -398,6 +398,11 @@ impl ClientError {
         Self::Broker { api, code, message: None }
     }
 
+    /// Returns the error `code` for a named topic or group. Its message has the code's text too, since it replaces that.
+    pub(crate) fn about(api: &'static str, code: ErrorCode, kind: &str, name: &str) -> Self {
+        Self::broker_with(api, code, Some(&format!("{kind} {name}: {}", code.message())))
+    }
+
     pub(crate) fn broker_with(api: &'static str, code: ErrorCode, message: Option<&str>) -> Self {
         Self::Broker { api, code, message: message.map(Arc::from) }
     }

@@ -60,14 +60,12 @@ impl CliError {
     }
 
     /// Wraps a client error. The message is prefixed with `what`, which names the item that failed, such as a topic,
-    /// unless the broker's message quotes it.
+    /// unless the message names it.
     #[must_use]
     pub fn about(what: &str, error: &ClientError) -> Self {
         let Self { code, message } = error.clone().into();
-        Self {
-            code,
-            message: if message.contains(&format!("'{what}'")) { message } else { format!("{what}: {message}") },
-        }
+        let is_named = message.contains(&format!("'{what}'")) || message.contains(&format!(" {what}: "));
+        Self { code, message: if is_named { message } else { format!("{what}: {message}") } }
     }
 }
 

@@ -86,7 +86,7 @@ fn an_administrator_manages_users_acls_and_quotas() {
     let changed = it.run("user password bob --generate", "", 0);
     let password = changed.trim_end().rsplit(' ').next().expect("a password");
     it.expect("topic list --user bob", "first", 5, "wrong user name or password");
-    it.expect("produce t --user bob", password, 5, "topic t");
+    it.expect("produce t --user bob", password, 5, "topic t: Not authorized");
     it.expect("acl add --principal bob --producer --consumer --topic t", "", 0, "User:bob   ALLOW       WRITE");
     it.run("produce t --user bob", password, 0);
     it.expect("consume t --exit-at-end --user bob", password, 0, password);
@@ -114,7 +114,8 @@ fn an_administrator_manages_users_acls_and_quotas() {
 #[track_caller]
 fn assert_denied<T: std::fmt::Debug>(outcome: Result<T, ClientError>, resource: &str) {
     let error = outcome.expect_err(resource);
-    assert!(error.is_unauthorized() && !error.is_retriable() && error.to_string().contains(resource), "{error}");
+    assert!(error.is_unauthorized() && !error.is_retriable(), "{error}");
+    assert!(error.to_string().contains(&format!("{resource}: Not authorized")), "{error}");
 }
 
 #[tokio::test]

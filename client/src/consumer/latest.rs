@@ -197,7 +197,7 @@ fn topic_id(core: &mut ConsumerCore, topic: &str) -> Uuid {
 /// The number of partitions of `topic` in the cached metadata, or `None` if the client has to wait for it.
 fn partition_count(core: &mut ConsumerCore, topic: &str) -> Result<Option<usize>> {
     let Some(known) = core.cluster().metadata.topics.get(topic) else { return Ok(None) };
-    let error = ClientError::broker_with("Metadata", known.error, Some(topic));
+    let error = ClientError::about("Metadata", known.error, "topic", topic);
     match known.error {
         ErrorCode::None => Ok(Some(known.partitions.len())),
         code if code != ErrorCode::UnknownTopicOrPartition && error.is_retriable() => Ok(None),

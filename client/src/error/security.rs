@@ -99,9 +99,7 @@ impl ClientError {
     /// Replaces the broker's message, which only repeats the error code in these cases.
     fn naming(self, denied: ErrorCode, kind: &str, name: &str) -> Self {
         match self {
-            Self::Broker { api, code, .. } if code == denied => {
-                Self::Broker { api, code, message: Some(Arc::from(format!("{kind} {name}"))) }
-            }
+            Self::Broker { api, code, .. } if code == denied => Self::about(api, code, kind, name),
             other => other,
         }
     }

@@ -166,7 +166,7 @@ impl StoreCore {
     fn topic_error(&self) -> Option<ClientError> {
         let name = &self.store.topic;
         let code = self.cluster.metadata.topics.get(&self.store.topic)?.error;
-        (code != ErrorCode::None).then(|| ClientError::broker_with("Metadata", code, Some(&format!("topic {name}"))))
+        (code != ErrorCode::None).then(|| ClientError::about("Metadata", code, "topic", name))
     }
 
     /// Finds the store in the metadata. Fails if it is pointless to wait for its leader.

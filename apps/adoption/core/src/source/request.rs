@@ -1,5 +1,7 @@
 //! Sends requests, and turns their error codes into errors that name the cause.
 
+use std::sync::Arc;
+
 use millrace_client::ClientError;
 use millrace_host::Failure;
 use millrace_types::ErrorCode;
@@ -26,17 +28,22 @@ pub(crate) use ask;
 pub(crate) fn check(api: &'static str, code: i16, operation: Operation, name: &str) -> Result<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
-        code => Err(explain(ClientError::Broker { api, code, message: Some(name.into()) }, operation, name)),
+        code => Err(explain(ClientError::Broker { api, code, message: Some(about(name, code)) }, operation, name)),
     }
 }
 
 /// Like [`check`], for a read of a partition of the topic `name`.
 pub(crate) fn failed_read(failure: Failure, operation: Operation, name: &str) -> Error {
     let mut error = failure.into_cause();
-    if let ClientError::Broker { message, .. } = &mut error {
-        message.get_or_insert_with(|| name.into());
+    if let ClientError::Broker { code, message, .. } = &mut error {
+        message.get_or_insert_with(|| about(name, *code));
     }
     explain(error, operation, name)
+}
+
+/// A message replaces the text of its code, so a name alone would not tell the cause.
+fn about(name: &str, code: ErrorCode) -> Arc<str> {
+    format!("{name}: {}", code.message()).into()
 }
 
 /// Names the missing permission, if that is the cause of `error`.
