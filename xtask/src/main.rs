@@ -75,7 +75,7 @@ enum Command {
     Sim(sim::Sweep),
     /// Break every rule on purpose, and print the test that notices it. Fails if no test notices a broken rule.
     Mutations,
-    /// Build the binary, archive, Debian package, image, Helm chart, wheel and npm package into target/package.
+    /// Build the binary, archive, Debian package, image, Helm chart and the packages for tests into target/package.
     Package(package::Options),
     /// Format the sources and write the generated documents.
     Fix,

@@ -43,7 +43,9 @@ impl StoreFlags {
     /// Opens the store as a broker would. A command has no core that repeats its calls, so the store retries for longer.
     pub(crate) fn open(&self, url: &str) -> Result<Arc<dyn RemoteStore>, CliError> {
         if let Some((name, _)) = self.set.iter().find(|(name, _)| STORE_KEYS.iter().all(|key| key.name != name)) {
-            return Err(CliError::new(format!("--set {name}: the store has no such key")));
+            return Err(CliError::new(format!(
+                "--set {name}: this command's --set takes only keys of the remote store"
+            )));
         }
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let flags = [
