@@ -101,12 +101,21 @@ class Broker:
 
     def start(self) -> None:
         """Starts the process, and does not wait for it."""
+        # The next process may be of another release, with another document.
+        self.check_transcript()
         self.document = answers.document_of(self.binary)
         environment = clean_environment() | {"TEST_MILLRACE_TRANSCRIPT": str(self.transcript)}
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
+
+    def check_transcript(self) -> None:
+        """Validates the responses of the process that has ended, and forgets them."""
+        # A broker that is killed can leave half a line.
+        for line in self.transcript.read_bytes().split(b"\n")[:-1] if self.document else []:
+            answers.check_line(self.document, line.decode())
+        self.transcript.write_bytes(b"")
 
     def kill(self) -> None:
         """Ends the process by SIGKILL."""
@@ -162,9 +171,7 @@ class Cluster:
             broker.kill()
         with self._temporary:
             for broker in self.brokers:
-                # A broker that is killed can leave half a line.
-                for line in broker.transcript.read_bytes().split(b"\n")[:-1] if broker.document else []:
-                    answers.check_line(broker.document, line.decode())
+                broker.check_transcript()
 
     def start(self, broker: Broker) -> None:
         """Starts a broker, and waits until it is ready."""

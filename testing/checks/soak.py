@@ -81,7 +81,7 @@ T = TypeVar("T")
 
 ROUND_TRIP_MS = 4
 MIXED_FAULT_SECONDS = 10
-WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas, Streams]
+WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas]
 # The minutes of each phase in a run of 55. A kill hides a leak, so the last two phases have brokers that keep running.
 # The spared broker shows what failovers leave behind, and the calm shows what the clients do.
 PHASES = {
@@ -148,13 +148,14 @@ class Soak:
     def __init__(self, options: argparse.Namespace, faults: Faults, stack: ExitStack, relays: list[str]) -> None:
         cluster = faults.cluster
         self.options, self.cluster, self.faults, self.relays = options, cluster, faults, relays
-        acls = [acl for kind in WORKLOADS for acl in kind.ACLS] + [*Greed.ACLS, *SlowJobs.ACLS]
+        acls = [acl for kind in WORKLOADS for acl in kind.ACLS] + [*Greed.ACLS, *SlowJobs.ACLS, *Streams.ACLS]
         # A consumer of librdkafka looks for its group's coordinator even if it never joins.
         self.user = add_user(cluster, "app", "--group=unused --operation=describe", *acls)
         self.rng, shared = random.Random(options.seed), (cluster, self.user, stack, options.seed)
         self.greed, self.jobs, self.operator = Greed(*shared), SlowJobs(*shared), Operator(cluster)
         self.stalls, self.rebalance = Stalls(cluster, self.rng), Rebalance(cluster)
-        self.workloads = [*(kind(*shared) for kind in WORKLOADS), self.greed, self.jobs]
+        # The start of the JVMs comes last, since it leaves a small machine no time for the commands of others.
+        self.workloads = [*(kind(*shared) for kind in WORKLOADS), self.greed, self.jobs, Streams(*shared)]
         # The faults that were survived beside the old release, and those for which a broker was drained.
         self.survived: Counter[str] = Counter()
         self.drained: Counter[str] = Counter()

@@ -14,7 +14,8 @@ from tiered import flags
 
 INSTANCES = range(2)
 # Streams would give its internal topics segments of 50 MB, and the brokers' disks would grow throughout the soak.
-SMALL = {"topic.segment.bytes": "65536"}
+# Its ten commits a second would be most of the soak's load, and too much for the unoptimized old release.
+SMALL = {"topic.segment.bytes": "65536", "commit.interval.ms": "2000"}
 # The group must become empty soon after the kill of its members.
 CLASSIC = {"group.protocol": "classic", "session.timeout.ms": "10000", "num.standby.replicas": "1"}
 
@@ -35,7 +36,7 @@ class Streams(Workload):
         self.was_refused = False
         for number in INSTANCES:
             self.tally.start(number, SMALL | CLASSIC)
-        return [(0.2, self._step)]
+        return [(0.5, self._step)]
 
     def _step(self) -> None:
         error = send(self.sender, "in", b"%d" % len(self.sent), str(len(self.sent))).error()
