@@ -22,6 +22,9 @@ from releases_names import compare
 from tiered_clients import PARTITIONS, Reader, Writer, read_back, repeating
 
 BUILT = ROOT / "target/checks/releases"
+PROFILE = "\n[profile.dev]\ndebug = false\n"
+# The soak runs the last release under load. Three unoptimized brokers saturate two cores, and fall out of sync.
+FOR_LOAD = 'opt-level = 1\nlto = "off"\ncodegen-units = 4\nincremental = false\ndebug-assertions = false\n'
 
 
 def built(commit: str) -> Path:
@@ -33,7 +36,8 @@ def built(commit: str) -> Path:
         run("git", "-C", ROOT, "archive", "--output", BUILT / "source.tar", commit)
         run("tar", "--extract", "--touch", "--file", BUILT / "source.tar", "--directory", source)
         manifest = source / "Cargo.toml"
-        manifest.write_text(manifest.read_text().split("\n[profile.")[0] + "\n[profile.dev]\ndebug = false\n")
+        profile = PROFILE + (FOR_LOAD if commit == RELEASES[-1] else "")
+        manifest.write_text(manifest.read_text().split("\n[profile.")[0] + profile)
         run("cargo", "build", "--locked", "--bin", "millrace", "--manifest-path", manifest, "--target-dir", BUILT)
         shutil.copy(BUILT / "debug/millrace", binary)
     return binary

@@ -316,10 +316,10 @@ class Soak:
             end = time.monotonic() + seconds / len(self.cluster.brokers)
             self.restart(broker, signal.SIGTERM, is_long=False, is_new=is_new)
             # A later undo must bring back the records of each mix of releases.
-            self.operator.writer.step()
+            self.operator.write()
             if len(self.upgraded()) == len(self.cluster.brokers) - 1:
                 with self.degraded(fault):
-                    self.operator.writer.step()
+                    self.operator.write()
             self.stall("upgraded" if self.upgraded() == self.cluster.brokers else "mixed")
             self.pause(end - time.monotonic())
         self.cluster.binary = self.options.binary if is_new else self.options.old
@@ -367,7 +367,7 @@ class Soak:
             for pause, step in [one for workload in self.workloads for one in workload.start()]:
                 self.threads += running.enter_context(repeating(pause, step))
             with self.during("old release"):
-                self.operator.writer.step()
+                self.operator.write()
             self.upgrade()
             with self.during("finalized"):
                 self.finalize()

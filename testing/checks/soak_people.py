@@ -45,6 +45,12 @@ class Operator:
         create(admin, "ledger", TIERED)
         self.writer = Writer(admin, "ledger", 20)
         self.undone: Counter[str] = Counter()
+        self.is_harmed = False
+
+    def write(self) -> None:
+        """Writes to the topic, unless an undo is still to come, which would discard the records."""
+        if not self.is_harmed:
+            self.writer.step()
 
     def _exists(self, topic: str) -> bool:
         status, body = self.admin.http("GET", f"/api/v1/topics/{topic}")
@@ -79,7 +85,9 @@ class Operator:
         else:
             self._reset(0)
             undo = f"group restore audit --point {point}"
+        self.is_harmed = True
         yield
+        self.is_harmed = False
         self.admin.run(*undo.split())
         self._await_offsets(end - 7)
         read_back(self.admin, self.writer)
