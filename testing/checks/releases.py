@@ -2,7 +2,7 @@
 a cluster of the last release under load, and those of earlier ones until an upgrade has raised the feature level.
 Also checks that each release's flags, keys and routes still exist.
 
-Usage: `releases.py BINARY`. It needs root. The first run builds the releases, without optimization.
+Usage: `releases.py BINARY`. It needs root. The first run builds the releases.
 """
 
 from __future__ import annotations

@@ -30,8 +30,8 @@ happened, with this outcome:
   letter. After it: in addition, a job of `millrace queue work` runs only once, and so does a share consumer's job
   unless a leader changes.
 
-With `--minutes 0`, the soak still goes through all upgrades and events, in about a quarter of an hour. That is too
-short to tell whether the use of resources stops growing, so it omits that check.
+With `--minutes 0`, the soak still goes through all upgrades and events, in about ten minutes. That is too short to
+tell whether the use of resources stops growing, so it omits that check.
 
 The logs and histories of a failed run stay in `target/checks/soak-logs`. It needs root, Go, Java, and
 `millrace-bench` for the distance.

@@ -14,7 +14,7 @@ from tiered import flags
 
 INSTANCES = range(2)
 # Streams would give its internal topics segments of 50 MB, and the brokers' disks would grow throughout the soak.
-# Its ten commits a second would be most of the soak's load, and too much for the unoptimized old release.
+# Its ten commits a second would be most of the soak's load.
 SMALL = {"topic.segment.bytes": "65536", "commit.interval.ms": "2000"}
 # The group must become empty soon after the kill of its members.
 CLASSIC = {"group.protocol": "classic", "session.timeout.ms": "10000", "num.standby.replicas": "1"}
