@@ -9,10 +9,9 @@ use millrace_client::{Isolation, OffsetSpec, TransactionConfig, TransactionalPro
 use millrace_driver::clock::{Window, now_ns};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
-use millrace_driver::owned::Change;
 use millrace_driver::process::Meter;
 use millrace_driver::security::secure;
-use millrace_driver::stage::{Measured, Stage};
+use millrace_driver::stage::{Measured, Stage, open_transactions, undone_by};
 use millrace_driver::stored::{MISSING, SURPLUS};
 use millrace_driver::tally::{Outcome, Tally};
 use tokio::sync::Semaphore;
@@ -32,8 +31,7 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
     let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
     // A commit after the deletion would create its group again. So the undo takes all permits, and returns none.
     let permits = Arc::new(Semaphore::new(groups.len()));
-    let _groups =
-        Change::with_client("delete the groups", delete(stage.clone(), groups.clone(), Arc::clone(&permits)))?;
+    let _groups = undone_by("delete the groups", delete(stage.clone(), groups.clone(), Arc::clone(&permits)))?;
     let mut consumers = Vec::new();
     for group in &groups {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
@@ -83,7 +81,7 @@ async fn commit(
 /// Runs `transactions`.
 pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Result<Measured, BenchError> {
     let ids: Vec<String> = (0..options.producers).map(|number| stage.client_name(number)).collect();
-    let open = Change::transactions(&stage.bootstrap, ids.clone())?;
+    let open = open_transactions(stage, ids.clone())?;
     let mut producers = Vec::new();
     for id in ids {
         let mut transactions = TransactionConfig::new(id);

@@ -8,14 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError, RwLock};
 use std::task::{Context, Waker};
 
-use millrace_client::{ProducerConfig, TransactionConfig};
 use millrace_kit::Process;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::error::BenchError;
 use crate::raw::Cluster;
-use crate::security::secure;
-use crate::stage::runtime;
 
 /// The folders that this tool must delete.
 static FOLDERS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -120,32 +117,6 @@ impl Change {
             if !is_kept {
                 delete_topic(&bootstrap, &name);
             }
-        })
-    }
-
-    /// Stands for a change that clients will make. `what` is the work of `undo`, in words.
-    pub fn with_client(
-        what: &'static str,
-        undo: impl Future<Output = Result<(), BenchError>> + Send + 'static,
-    ) -> Result<Self, BenchError> {
-        let undo = move || {
-            // The calling thread may belong to a runtime.
-            if let Ok(Err(error)) = std::thread::spawn(|| runtime(1)?.block_on(undo)).join() {
-                eprintln!("millrace-bench: cannot {what} of the run: {error}");
-            }
-        };
-        Self::make(|| Ok(()), undo)
-    }
-
-    /// Stands for the transactions of `ids`. The undo aborts them, since they would hold up the readers of a topic that
-    /// stays.
-    pub fn transactions(bootstrap: &str, ids: Vec<String>) -> Result<Self, BenchError> {
-        let config = ProducerConfig::new(bootstrap);
-        Self::with_client("abort the transactions", async move {
-            for id in ids {
-                secure(config.clone()).connect_transactional(TransactionConfig::new(id)).await?;
-            }
-            Ok(())
         })
     }
 

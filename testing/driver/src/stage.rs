@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use millrace_client::GroupProtocol;
+use millrace_client::{GroupProtocol, ProducerConfig, TransactionConfig};
 use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
 
@@ -11,6 +11,7 @@ use crate::error::BenchError;
 use crate::owned::Change;
 use crate::process::BrokerUse;
 use crate::raw::Cluster;
+use crate::security::secure;
 use crate::tally::{Outcome, Tally};
 use crate::topic::TopicOptions;
 
@@ -57,6 +58,31 @@ impl Stage {
     pub fn client_name(&self, number: impl std::fmt::Display) -> String {
         format!("millrace-bench-{}-{number}", self.topic.trim_start_matches("millrace-bench-"))
     }
+}
+
+/// Returns the guard of a change that clients will make. `what` is the work of `undo`, in words.
+pub fn undone_by(
+    what: &'static str,
+    undo: impl Future<Output = Result<(), BenchError>> + Send + 'static,
+) -> Result<Change, BenchError> {
+    let undo = move || {
+        // The calling thread may belong to a runtime.
+        if let Ok(Err(error)) = std::thread::spawn(|| runtime(1)?.block_on(undo)).join() {
+            eprintln!("millrace-bench: cannot {what} of the run: {error}");
+        }
+    };
+    Change::make(|| Ok(()), undo)
+}
+
+/// Returns a guard that aborts the transactions of `ids`. They would hold up the readers of a topic that stays.
+pub fn open_transactions(stage: &Stage, ids: Vec<String>) -> Result<Change, BenchError> {
+    let config = ProducerConfig::new(&stage.bootstrap);
+    undone_by("abort the transactions", async move {
+        for id in ids {
+            secure(config.clone()).connect_transactional(TransactionConfig::new(id)).await?;
+        }
+        Ok(())
+    })
 }
 
 /// Creates a second topic for the time of `work`, which gets its name.

@@ -22,10 +22,9 @@ use millrace_client::TopicPartition;
 use millrace_driver::clock::{Window, now_ns, since};
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
-use millrace_driver::owned::Change;
 use millrace_driver::process::Meter;
 use millrace_driver::security;
-use millrace_driver::stage::{Killable, Measured, Stage, with_topic};
+use millrace_driver::stage::{Killable, Measured, Stage, open_transactions, with_topic};
 use millrace_driver::tally::Tally;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
@@ -72,7 +71,7 @@ fn copy(
         timeout,
         table: table.map(str::to_owned),
     };
-    let open = Change::transactions(&stage.bootstrap, (0..options.copiers).map(|at| copier(at).name()).collect())?;
+    let open = open_transactions(stage, (0..options.copiers).map(|at| copier(at).name()).collect())?;
     let mut copiers = Copiers::start((0..options.copiers).map(copier))?;
     let tally = Tally::new(Window::new(now_ns(), Duration::ZERO, options.duration));
     let progress = Arc::new(Progress { tally, sent: 0.into(), copied: 0.into(), are_copiers_gone: false.into() });
