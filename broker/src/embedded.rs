@@ -296,9 +296,14 @@ mod tests {
         ]
     }
 
-    /// This is the only test of its program that starts brokers, since it counts the threads of the process.
-    #[tokio::test]
-    async fn brokers_run_side_by_side_and_leave_nothing_behind() {
+    /// It counts the threads and files of the process, which other tests would change.
+    #[test]
+    fn brokers_run_side_by_side_and_leave_nothing_behind() {
+        millrace_support::in_own_process("", run_side_by_side);
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    async fn run_side_by_side() {
         let before = resources();
         let refusal = Broker::start(&[("num.partitions", "many")]).unwrap_err().to_string();
         assert!(refusal.contains("num.partitions"), "{refusal}");
