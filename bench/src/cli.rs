@@ -287,7 +287,6 @@ mod tests {
     fn contradictions_are_refused() {
         for line in [
             "produce --rate 0",
-            "produce --rate nan",
             "produce --duration 0",
             "end-to-end --acks 0",
             "produce --idempotence --acks 1",
@@ -299,7 +298,13 @@ mod tests {
         ] {
             assert!(single(line).workload.validate().is_err(), "{line}");
         }
-        for line in ["produce --partitions 0", "produce --topic-config x", "compare a b", "produce --in-flight 0"] {
+        for line in [
+            "produce --partitions 0",
+            "produce --topic-config x",
+            "compare a b",
+            "produce --in-flight 0",
+            "produce --rate nan",
+        ] {
             assert!(parse(line).is_err(), "{line}");
         }
     }
