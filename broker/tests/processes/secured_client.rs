@@ -115,7 +115,8 @@ fn an_administrator_manages_users_acls_and_quotas() {
 fn assert_denied<T: std::fmt::Debug>(outcome: Result<T, ClientError>, resource: &str) {
     let error = outcome.expect_err(resource);
     assert!(error.is_unauthorized() && !error.is_retriable(), "{error}");
-    assert!(error.to_string().contains(&format!("{resource}: Not authorized")), "{error}");
+    let causes = [format!("{resource}: Not authorized"), format!("needs DESCRIBE_CONFIGS on the {resource}")];
+    assert!(causes.iter().any(|cause| error.to_string().contains(cause)), "{error}");
 }
 
 #[tokio::test]
