@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: run.sh CHECK [BINARY [ARGUMENT...]]
 # Installs the packages that a check with outside tools needs, and runs it. The exit code 77 means that it
-# cannot run here. `cargo xtask candidate` and `cargo xtask acceptance` call this.
+# cannot run here. `cargo xtask release-check` calls this.
 set -euo pipefail
 # The script ends by itself only if the preparation fails. Otherwise the check replaces it.
 trap 'exit 77' EXIT
