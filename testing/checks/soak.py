@@ -117,6 +117,7 @@ SETTINGS = [
     "audit.log.max.bytes=16384",
     "remote.cache.bytes=4194304",
     "remote.backup.interval.ms=60000",
+    "leader.imbalance.check.interval.seconds=6",
     "default.replication.factor=3",
     "min.insync.replicas=2",
     "schema.registry.enable=true",
@@ -301,6 +302,8 @@ class Soak:
     def stall(self, state: str) -> None:
         """Stalls a broker of a healthy cluster. `state` is that of the upgrade."""
         self.await_health()
+        if state != "mixed":
+            self.wait("the preferred leaders", self.stalls.are_leaders_home)
         with self.stalls.twice(state) as what:
             self.note(what)
             self.await_progress()

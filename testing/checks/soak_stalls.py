@@ -31,6 +31,10 @@ class Stalls:
         assert all(status == 200 for status, _ in answers.values()), answers
         return {(topic, row["partition"]): row for topic, (_, rows) in answers.items() for row in rows}
 
+    def are_leaders_home(self) -> bool:
+        """Whether each preferred replica leads. Otherwise a leader may change at any moment, also without a stall."""
+        return all(row["leader"] == row["replicas"][0] for row in self._partitions().values())
+
     def _degraded(self) -> list[str]:
         causes = self.cluster.http("GET", "/api/v1/cluster/health")[1]["causes"]
         return [one["summary"] for one in causes if (one["kind"], one["status"]) == ("broker-degraded", "degraded")]
@@ -55,11 +59,8 @@ class Stalls:
         assert not (degraded := self._degraded()), f"after {what}: {degraded}"
         for place, now in self._partitions().items():
             old = before[place]
-            is_kept = now["leader_epoch"] == old["leader_epoch"]
-            # After a restart or a drain, a leadership returns to the preferred replica at any moment.
-            has_returned = now["leader"] == now["replicas"][0] != old["leader"]
-            assert is_kept or has_returned, f"after {what}, {place} has changed from {old} to {now}"
-            self.kept += is_kept and old["leader"] == number
+            assert now["leader_epoch"] == old["leader_epoch"], f"after {what}, {place} has changed from {old} to {now}"
+            self.kept += old["leader"] == number
 
     def judge(self) -> str:
         """Stalls have met each state of the upgrade."""
