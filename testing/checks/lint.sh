@@ -8,7 +8,7 @@ source testing/checks/environments.sh
 python_files() {
   python_environment
   cd testing/checks
-  local failed=0 files=(. ../../bench/*_speed.py ../../packaging/{build_site.py,python/millrace})
+  local failed=0 files=(. ../../bench/{*_speed,figures*}.py ../../packaging/{build_site.py,python/millrace})
   ruff check --quiet --no-cache --config pyproject.toml "${files[@]}" || failed=1
   ruff format --quiet --no-cache --config pyproject.toml --diff "${files[@]}" || failed=1
   mypy --no-error-summary --cache-dir "$environments/mypy" "${files[@]}" || failed=1

@@ -29,7 +29,7 @@ if [[ $check == schemas ]]; then
 fi
 [[ $check != engine ]] || node_environment starters
 folder=testing/checks
-if [[ $check == *_speed ]]; then
+if [[ $check == *_speed || $check == figures ]]; then
   folder=bench
   export PYTHONPATH=$PWD/testing/checks:$PWD/packaging/python
 fi

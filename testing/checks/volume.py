@@ -17,7 +17,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -96,10 +96,10 @@ def millrace(binary: Path, size: int) -> Iterator[list[Node]]:
 
 
 @contextmanager
-def kafka(binary: Path, size: int) -> Iterator[list[Node]]:
+def kafka(binary: Path, size: int, settings: Mapping[str, object]) -> Iterator[list[Node]]:
     """Every broker is also a controller, so that any of them can stop."""
     with ExitStack() as stack:
-        brokers = [Kafka(binary, {"node.id": number + 1}, FAST_JAVA) for number in range(size)]
+        brokers = [Kafka(binary, {**settings, "node.id": number + 1}, FAST_JAVA) for number in range(size)]
         voters = [f"{one.settings['node.id']}@{one.controller}" for one in brokers]
         for one in brokers:
             stack.push(one)
@@ -269,6 +269,11 @@ class Trial:
     def __init__(self, name: str, log: Log) -> None:
         self.name, self.log = name, log
         self.missed: list[str] = []
+        # The worst value of each figure. Less is better.
+        self.figures: dict[str, float] = {}
+
+    def note(self, name: str, value: float) -> None:
+        self.figures[name] = max(round(value, 2), self.figures.get(name, 0))
 
     def report(self, text: str, is_within_bound: bool = True) -> None:
         print(f"{self.name}: {text}{'' if is_within_bound else ' (over the bound)'}", flush=True)
@@ -279,6 +284,7 @@ class Trial:
         log, begun = self.log, time.monotonic()
         batches = (partition for partition in itertools.cycle(log.partitions) for _ in range(BATCH))
         log.write(itertools.islice(batches, round(gigabytes * 1000 * MB / LARGE)), LARGE)
+        self.note("filling (s)", time.monotonic() - begun)
         shape = f"{log.stored() // MB} MB in {len(log.partitions)} partitions"
         self.report(f"each of {len(log.nodes)} brokers took {shape}, in {time.monotonic() - begun:.0f} s")
 
@@ -288,8 +294,11 @@ class Trial:
             if time.monotonic() - begun > IDLE_SECONDS:
                 break
             time.sleep(2)
+        self.note("disk space of idle logs, over their records", used / stored)
         logs = f"logs take {used // MB} MB, {used / stored:.2f} times their records"
-        whole = f"the data directory takes {max(node.allocated() for node in nodes) // MB} MB"
+        directory = max(node.allocated() for node in nodes)
+        self.note("disk space of an idle broker (MB)", directory / MB)
+        whole = f"the data directory takes {directory // MB} MB"
         self.report(f"idle for {time.monotonic() - begun:.0f} s, {logs}; {whole}", used <= stored * IDLE_RATIO_MAX)
 
     def start(self, node: Node, after: str, share_max: float = float("inf")) -> None:
@@ -306,6 +315,8 @@ class Trial:
             f"took its first record after {first:.1f} s, one in each partition after {time.monotonic() - begun:.1f} s"
         )
         read, stored = node.figure("io", "read_bytes"), log.stored()
+        self.note(f"after {after}: a record in each partition (s)", time.monotonic() - begun)
+        self.note(f"after {after}: read from the disk (MB)", read / MB)
         who = f"after {after}, broker {log.nodes.index(node) + 1}"
         self.report(f"{who} read {read / MB:.1f} MB ({read / stored:.2%}), {times}", read <= stored * share_max)
         log.require(log.majority)
@@ -318,6 +329,7 @@ class Trial:
         before, begun = sum(node.figure("io", "read_bytes") for node in nodes), time.monotonic()
         read_on()
         read = sum(node.figure("io", "read_bytes") for node in nodes) - before
+        self.note("the replay (s)", time.monotonic() - begun)
         mapped, tables = (max(node.figure("status", name) for node in nodes) * 1024 for name in ("RssFile", "VmPTE"))
         memory = f"a broker then has up to {mapped // MB} MB of files mapped, with {tables / MB:.1f} MB of page tables"
         self.report(f"the replay of {stored // MB} MB took {time.monotonic() - begun:.0f} s and read {read // MB} MB")
@@ -361,6 +373,21 @@ def need_disk(size: float) -> None:
             cannot_run(f"the kernel counts no reads from a disk in {tempfile.gettempdir()}: set TMPDIR")
 
 
+def trials(binary: Path, gigabytes: float, partitions: int, size: int, with_kafka: bool) -> list[Trial]:
+    """Runs the steps for Millrace, and then for Kafka."""
+    need_disk(size * gigabytes * 1000 * MB * 1.15)
+    clusters = {"Millrace": millrace(binary, size)}
+    if with_kafka:
+        need("apt-get install maven default-jdk-headless", "java", "mvn")
+        clusters["Kafka"] = kafka(binary, size, {})
+    done = []
+    for name, cluster in clusters.items():
+        with cluster as nodes:
+            done.append(Trial(name, Log(binary, nodes, partitions)))
+            done[-1].run(gigabytes)
+    return done
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
@@ -372,15 +399,7 @@ def main() -> None:
     size = 1 if options.aim else 3
     gigabytes = options.gigabytes or (30 if options.aim else 10)
     partitions = options.partitions or (1000 if options.aim else 300)
-    need_disk(size * gigabytes * 1000 * MB * 1.15)
-    if not options.without_kafka:
-        need("apt-get install maven default-jdk-headless", "java", "mvn")
-    with millrace(options.binary, size) as nodes:
-        own = Trial("Millrace", Log(options.binary, nodes, partitions))
-        own.run(gigabytes)
-    if not options.without_kafka:
-        with kafka(options.binary, size) as nodes:
-            Trial("Kafka", Log(options.binary, nodes, partitions)).run(gigabytes)
+    own = trials(options.binary, gigabytes, partitions, size, not options.without_kafka)[0]
     if own.missed:
         sys.exit("Millrace is over a bound:\n" + "\n".join(own.missed))
     passed(f"clean starts read at most {START_SHARE_MAX:.0%}, and idle logs take at most {IDLE_RATIO_MAX} times")

@@ -5,8 +5,6 @@ Kafka gets the settings of a test too: no rebalance delay, internal topics of on
 
 from __future__ import annotations
 
-import argparse
-import statistics
 import time
 from contextlib import closing
 from pathlib import Path
@@ -15,11 +13,10 @@ from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from apache_kafka import FAST_JAVA, Kafka
-from machine import need
 from millrace import Millrace
 
 TOPIC = "orders"
-ROWS = ("ready, with a topic (s)", "a group's first record (s)", "resident memory then (MB)")
+ROWS = ("start until ready, with a topic (s)", "start until a group's first record (s)", "resident memory then (MB)")
 
 
 def resident(pid: int) -> float:
@@ -61,25 +58,8 @@ def run_kafka(binary: Path) -> list[float]:
         return first_record(start, kafka.bootstrap, kafka.process.pid)
 
 
-def summary(values: list[float]) -> str:
-    digits = 2 if min(values) < 20 else 0
-    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f} to {max(values):.{digits}f})"
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary", type=Path)
-    parser.add_argument("--runs", type=int, default=5)
-    options = parser.parse_args()
-    need("apt-get install maven default-jdk-headless", "mvn", "java")
+def measure(binary: Path, runs: int) -> dict[str, list[list[float]]]:
+    """Returns the values of Millrace and those of Kafka, for each of `ROWS`."""
     # The first pair installs Kafka and fills the page cache, so it does not count.
-    pairs = [(run_millrace(options.binary), run_kafka(options.binary)) for _ in range(options.runs + 1)][1:]
-    print("| | Millrace | Kafka | Kafka / Millrace |\n| --- | --- | --- | --- |")
-    for row, name in enumerate(ROWS):
-        ours, theirs = ([pair[side][row] for pair in pairs] for side in (0, 1))
-        ratio = statistics.median(theirs) / statistics.median(ours)
-        print(f"| {name} | {summary(ours)} | {summary(theirs)} | {ratio:.1f} |")
-
-
-if __name__ == "__main__":
-    main()
+    pairs = [(run_millrace(binary), run_kafka(binary)) for _ in range(runs + 1)][1:]
+    return {name: [[round(pair[side][row], 3) for pair in pairs] for side in (0, 1)] for row, name in enumerate(ROWS)}
