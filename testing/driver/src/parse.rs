@@ -76,7 +76,8 @@ fn size(text: &str, unit: f64, name: &str, range: &RangeInclusive<u32>) -> Resul
 
 /// Parses a number per second, such as `500`, `20k` or `1.5M/s`.
 pub fn rate(text: &str) -> Result<f64, String> {
-    let number = text.trim().strip_suffix("/s").unwrap_or(text);
+    let text = text.trim().to_lowercase();
+    let number = text.strip_suffix("/s").unwrap_or(&text);
     quantity(number, &RATES, 1.0).ok_or_else(|| "expected a number per second, such as 500 or 20k".to_owned())
 }
 
@@ -132,6 +133,7 @@ mod tests {
     #[test]
     fn rates_take_thousands_and_millions() {
         assert_eq!(["500", "20k", "1.5M/s", "2 K"].map(whole_rate(2_000_000)), [500, 20_000, 1_500_000, 2_000].map(Ok));
+        assert_eq!(rate(" 1k/S "), Ok(1_000.0));
         assert!(["", "0", "3m", "1kb", "nan"].map(whole_rate(2_000_000)).iter().all(Result::is_err));
     }
 
