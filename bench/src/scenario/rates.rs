@@ -14,6 +14,7 @@ use millrace_driver::security::secure;
 use millrace_driver::stage::{Measured, Stage, open_transactions, undone_by};
 use millrace_driver::stored::{MISSING, SURPLUS};
 use millrace_driver::tally::{Outcome, Tally};
+use millrace_types::ErrorCode;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -31,7 +32,7 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
     let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
     // A commit after the deletion would create its group again. So the undo takes all permits, and returns none.
     let permits = Arc::new(Semaphore::new(groups.len()));
-    let _groups = undone_by("delete the groups", delete(stage.clone(), groups.clone(), Arc::clone(&permits)))?;
+    let undo = undone_by("delete the groups", delete(stage.clone(), groups.clone(), Arc::clone(&permits)))?;
     let mut consumers = Vec::new();
     for group in &groups {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
@@ -46,14 +47,19 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
     let work = |consumer| commit(consumer, partitions.clone(), Arc::clone(&tally), Arc::clone(&permits));
     let workers = consumers.into_iter().map(work).collect();
     let mut measured = measure(stage, tally, workers).await?;
+    // The undo would only warn of a failure.
+    undo.keep();
+    delete(stage.clone(), groups, permits).await?;
     measured.outcome.higher_is_better("commits/s", measured.tally.records() as f64 / measured.tally.window.seconds());
     Ok(measured)
 }
 
 async fn delete(stage: Stage, groups: Vec<String>, permits: Arc<Semaphore>) -> Result<(), BenchError> {
     permits.acquire_many(groups.len() as u32).await.map_err(|_| BenchError::Worker)?.forget();
-    admin(&stage).await?.delete_groups(&groups.iter().map(String::as_str).collect::<Vec<_>>()).await?;
-    Ok(())
+    let outcomes = admin(&stage).await?.delete_groups(&groups.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+    // A group that has never committed does not exist.
+    let mut errors = outcomes.into_iter().filter_map(|(_, outcome)| outcome.err());
+    errors.find(|error| error.code() != Some(ErrorCode::GroupIdNotFound)).map_or(Ok(()), |error| Err(error.into()))
 }
 
 async fn commit(
