@@ -165,7 +165,7 @@ pub(crate) fn run(options: &Capacity) -> Result<(), BenchError> {
     }
 }
 
-/// After each run, passes a line to `show` and writes the page, so that Ctrl-C loses only one run.
+/// After each run, passes a line to `show` and writes the files, so that Ctrl-C loses only one run.
 fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
     let mut search = Search::new(options.start_rate as f64, options.validate()?, options.max_rate as f64);
     let target = options.cluster.target();
@@ -184,7 +184,10 @@ fn find(options: &Capacity, show: &dyn Fn(&str)) -> Result<Found, BenchError> {
         search.record(rate, step.failure.is_none());
         steps.push(step);
         runs.push(run);
-        options.write_page(&Found::so_far(options, steps.clone(), runs.clone()))?;
+        let so_far = Found::so_far(options, steps.clone(), runs.clone());
+        let file = options.output.json.as_deref().filter(|path| *path != Path::new("-"));
+        crate::report::show(&so_far, file, || ())?;
+        options.write_page(&so_far)?;
     }
     let lower_bound = match runs.iter().rfind(|run| run.workload.rate() == search.failed()) {
         None => Some("the search has reached --max-rate"),
