@@ -1,4 +1,4 @@
-//! `cargo xtask release-check`: runs the parts of the check in turn, and says whether the commit can be released.
+//! `cargo xtask release-check`: runs the parts of the check, and says whether the commit can be released.
 
 mod parts;
 mod pins;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 
 use self::parts::Part;
-use crate::ci::step;
+use crate::ci::{step, together};
 use crate::failures::{self, Failed, Failure};
 use crate::git::{self, FAILURES};
 use crate::licences::{self, Advisories};
@@ -42,6 +42,9 @@ enum Outcome {
     NotRun,
 }
 
+/// A part, how it has ended, and its time.
+type Row = (Part, (Outcome, Duration));
+
 /// One run of the check.
 struct Run<'a> {
     root: &'a Path,
@@ -66,8 +69,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         binary.iter().try_for_each(|binary| is_of(binary, &commit))?;
     }
     let run = Run { root, commit, binary, is_long: options.long, is_interrupted: limit::catch_interrupt()? };
-    let rows: Vec<_> = parts.into_iter().map(|part| (part, run.timed(part))).collect();
-    report(&rows);
+    let start = Instant::now();
+    let rows = run.all(parts);
+    report(&rows, start.elapsed());
     let passed: Vec<Part> = rows.iter().filter(|(_, (it, _))| *it == Outcome::Passed).map(|(part, _)| *part).collect();
     let lacking = rows.len() - passed.len();
     let obstacles = Vec::from_iter((lacking > 0).then(|| format!("{lacking} of {} parts have not passed", rows.len())));
@@ -93,7 +97,7 @@ fn is_of(binary: &Path, commit: &str) -> Result<(), String> {
     }
 }
 
-fn report(rows: &[(Part, (Outcome, Duration))]) {
+fn report(rows: &[Row], total: Duration) {
     println!();
     for (part, (outcome, time)) in rows {
         let state = match outcome {
@@ -103,13 +107,29 @@ fn report(rows: &[(Part, (Outcome, Duration))]) {
         };
         println!("{state:<8} {:<13} {:>5} s", part.name(), time.as_secs());
     }
-    let total: Duration = rows.iter().map(|(_, (_, time))| *time).sum();
     println!("all parts: {} min", total.as_secs() / 60);
 }
 
 impl Run<'_> {
     fn is_interrupted(&self) -> bool {
         self.is_interrupted.load(Ordering::SeqCst)
+    }
+
+    /// Most parts wait for real processes. So those that only compute run beside them, in the time that is left.
+    fn all(&self, parts: Vec<Part>) -> Vec<Row> {
+        let in_turn = |parts: Vec<Part>| -> Vec<Row> { parts.into_iter().map(|it| (it, self.timed(it))).collect() };
+        let (computing, waiting) = parts.into_iter().partition(|part| part.only_computes());
+        let in_background = || {
+            // On Linux, this holds for the thread and the programs that it starts. Elsewhere, it would for all parts.
+            if cfg!(target_os = "linux") {
+                let _only_ruder = rustix::process::nice(19);
+            }
+            in_turn(computing)
+        };
+        let (mut rows, others) = together(in_background, || in_turn(waiting));
+        rows.extend(others);
+        rows.sort_by_key(|(part, _)| *part);
+        rows
     }
 
     fn timed(&self, part: Part) -> (Outcome, Duration) {

@@ -19,7 +19,7 @@ const CANNOT_RUN: i32 = 77;
 /// The outer error means that a part could not run, and the inner one that it has failed.
 pub(super) type Checked = Result<Result<(), String>, String>;
 
-/// A part of the release check. They run in this order.
+/// A part of the release check. They run in this order, those that only compute beside the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum Part {
     /// Run `cargo xtask ci`.
@@ -98,6 +98,11 @@ impl Part {
 
     pub(super) fn is_long(self) -> bool {
         self > Self::Soak
+    }
+
+    /// Whether no time limit decides the result, and the part needs no outside service.
+    pub(super) fn only_computes(self) -> bool {
+        matches!(self, Self::Mutations | Self::Seeds | Self::Api)
     }
 
     pub(super) fn uses_binary(self) -> bool {
