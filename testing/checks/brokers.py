@@ -101,11 +101,9 @@ class Broker:
 
     def start(self) -> None:
         """Starts the process, and does not wait for it."""
-        document = answers.document_of(self.binary)
-        if document != self.document:
-            # The responses so far are those of another release.
-            self.check_transcript()
-            self.document = document
+        # The next process may be of another release, with another document.
+        self.check_transcript()
+        self.document = answers.document_of(self.binary)
         environment = clean_environment() | {"TEST_MILLRACE_TRANSCRIPT": str(self.transcript)}
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
