@@ -37,6 +37,8 @@ pub enum Mutation {
     LoadUnverified,
     /// C4: a coordinator gives a consumer its offsets without asking whether it still leads.
     FetchFromDeposedCoordinator,
+    /// Transactions T16: a coordinator sends a final refusal without asking whether it still leads.
+    RefuseAsDeposedCoordinator,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
     AbortWithoutAllCoordinators,
     /// Transactions T15: a batch joins the transaction of an earlier leader without a question to its coordinator.

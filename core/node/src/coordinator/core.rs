@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_mutation::mutation;
 use millrace_replica::{Acks, Core, PartitionAnswer, PartitionOp, PartitionView, ReplyTo};
 use millrace_types::{Doubling, ErrorCode, Instant, LeaderEpoch, Now};
 
@@ -50,13 +51,20 @@ pub struct Coordinator<S: Shard> {
     early: EarlyRequests<S::Request>,
     /// Whether all brokers answer probes (rule C4).
     pub(crate) may_probe: bool,
-    /// The reads that wait until a majority has confirmed the leader, by token. The replica limits their number.
-    unconfirmed: BTreeMap<u64, (ReplyTo, S::Request)>,
+    /// What waits until a majority has confirmed the leader, by token. The replica limits their number.
+    unconfirmed: BTreeMap<u64, (ReplyTo, Unconfirmed<S>)>,
     next_token: u64,
     /// The deadline of the most recently requested timer.
     timer: Instant,
     /// The earliest time for the load after the next failed append.
     next_reload: Instant,
+}
+
+#[derive(Debug)]
+enum Unconfirmed<S: Shard> {
+    Read(S::Request),
+    /// A final refusal, with the leader epoch of the state that has caused it.
+    Refusal(LeaderEpoch, S::Response),
 }
 
 #[derive(Debug)]
@@ -206,9 +214,54 @@ impl<S: Shard> Coordinator<S> {
         if !(self.may_probe && matches!(self.phase, Phase::Serving(..)) && S::needs_confirmation(&request)) {
             return self.admit(now, from, request, out);
         }
+        self.probe(from, Unconfirmed::Read(request), PartitionOp::Measure, out);
+    }
+
+    /// A deposed coordinator would refuse a client that has continued at its successor (transactions T16).
+    fn confirm_refusals(&mut self, out: &mut Effects<S>) {
+        let (epoch, refusals) = match &mut self.phase {
+            Phase::Serving(epoch, serve) => (Some(*epoch), std::mem::take(&mut serve.refusals)),
+            Phase::Stopping(serve) => (None, std::mem::take(&mut serve.refusals)),
+            Phase::Waiting { .. } | Phase::Loading(..) | Phase::Stopped => return,
+        };
+        for (to, response) in refusals {
+            match epoch {
+                None => out.push(CoordinatorEffect::Answer { to, response: S::failed(ErrorCode::NotCoordinator) }),
+                Some(epoch) if self.confirms_refusals() => {
+                    self.probe(to, Unconfirmed::Refusal(epoch, response), PartitionOp::Confirm, out);
+                }
+                Some(_) => out.push(CoordinatorEffect::Answer { to, response }),
+            }
+        }
+    }
+
+    #[mutation(RefuseAsDeposedCoordinator => false)]
+    fn confirms_refusals(&self) -> bool {
+        self.may_probe
+    }
+
+    fn probe(&mut self, to: ReplyTo, waiting: Unconfirmed<S>, op: PartitionOp, out: &mut Effects<S>) {
         let token = self.token();
-        self.unconfirmed.insert(token, (from, request));
-        out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, PartitionOp::Measure) });
+        self.unconfirmed.insert(token, (to, waiting));
+        out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) });
+    }
+
+    fn on_probe(&mut self, now: Now, to: ReplyTo, waiting: Unconfirmed<S>, answer: &Answer, out: &mut Effects<S>) {
+        let leads = self.view.leader_epoch();
+        let is_confirmed = match answer {
+            Answer::Partition(PartitionAnswer::Point(_)) => true,
+            // Only a sole voter still leads after its log has failed, and it has no successor.
+            Answer::Partition(PartitionAnswer::Failed(ErrorCode::KafkaStorageError)) => leads.is_some(),
+            _ => false,
+        };
+        let response = match waiting {
+            _ if !is_confirmed => S::failed(failure(answer)),
+            Unconfirmed::Read(request) => return self.admit(now, to, request, out),
+            Unconfirmed::Refusal(epoch, response) if leads == Some(epoch) => response,
+            // The probe has confirmed a later leadership, and another broker may have led in between.
+            Unconfirmed::Refusal(..) => S::failed(ErrorCode::NotCoordinator),
+        };
+        out.push(CoordinatorEffect::Answer { to, response });
     }
 
     fn admit(&mut self, now: Now, from: ReplyTo, request: S::Request, out: &mut Effects<S>) {
@@ -259,17 +312,8 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Effects<S>) {
-        if let Some((from, request)) = self.unconfirmed.remove(&token) {
-            return match answer {
-                Answer::Partition(PartitionAnswer::Point(_)) => self.admit(now, from, request, out),
-                // Only a sole voter still leads after its log has failed, and it has no successor.
-                Answer::Partition(PartitionAnswer::Failed(ErrorCode::KafkaStorageError))
-                    if self.view.leader_epoch().is_some() =>
-                {
-                    self.admit(now, from, request, out);
-                }
-                answer => out.push(CoordinatorEffect::Answer { to: from, response: S::failed(failure(&answer)) }),
-            };
+        if let Some((to, waiting)) = self.unconfirmed.remove(&token) {
+            return self.on_probe(now, to, waiting, &answer, out);
         }
         match &mut self.phase {
             Phase::Loading(_, load) => {
@@ -341,6 +385,8 @@ impl<S: Shard> Coordinator<S> {
     /// Runs after every event. Depending on the phase, continues the load, answers queued requests, appends records and
     /// deletes checkpointed records. Then sets the timer.
     fn advance(&mut self, now: Now, out: &mut Effects<S>) {
+        // The end of a stop would drop them.
+        self.confirm_refusals(out);
         match &mut self.phase {
             Phase::Waiting { check_again, .. } if *check_again <= now.instant => {
                 self.begin_load(now);
@@ -359,6 +405,7 @@ impl<S: Shard> Coordinator<S> {
         self.call(out);
         self.append(now, out);
         self.delete(out);
+        self.confirm_refusals(out);
         self.set_timer(now, out);
     }
 

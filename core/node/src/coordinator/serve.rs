@@ -58,6 +58,8 @@ pub(super) struct LoadedShard<S: Shard> {
     /// Replies that wait for their records to commit. The `u64` is the value that `committed` must reach before the
     /// reply is sent.
     held: VecDeque<(u64, ReplyTo, S::Response)>,
+    /// The final refusals that are due. The coordinator takes them at the end of each step.
+    pub(super) refusals: Vec<(ReplyTo, S::Response)>,
     queue: VecDeque<Record>,
     /// The serial numbers of queued records that must share a batch.
     atomic: VecDeque<Range<u64>>,
@@ -90,6 +92,7 @@ impl<S: Shard> LoadedShard<S> {
             waiting: BTreeMap::new(),
             next_token: 0,
             held: VecDeque::new(),
+            refusals: Vec::new(),
             queue: VecDeque::new(),
             atomic: VecDeque::new(),
             transactional: VecDeque::new(),
@@ -211,8 +214,10 @@ impl<S: Shard> LoadedShard<S> {
     fn release(&mut self, out: &mut Effects<S>) {
         debug_assert!(self.committed <= self.appended && self.appended <= self.yielded, "the numbers' order");
         while self.held.front().is_some_and(|(needed, _, _)| self.is_committed(*needed)) {
-            if let Some((_, to, response)) = self.held.pop_front() {
-                out.push(CoordinatorEffect::Answer { to, response });
+            match self.held.pop_front() {
+                Some((_, to, response)) if S::is_final_refusal(&response) => self.refusals.push((to, response)),
+                Some((_, to, response)) => out.push(CoordinatorEffect::Answer { to, response }),
+                None => {}
             }
         }
     }
@@ -309,7 +314,8 @@ impl<S: Shard> LoadedShard<S> {
     /// Answers all waiting requests with `error`, when the coordinator can no longer complete them.
     pub(super) fn abandon(self, error: ErrorCode, out: &mut Effects<S>) {
         let held = self.held.into_iter().map(|(_, to, _)| to);
-        for to in self.waiting.into_values().chain(held) {
+        let refused = self.refusals.into_iter().map(|(to, _)| to);
+        for to in self.waiting.into_values().chain(held).chain(refused) {
             out.push(CoordinatorEffect::Answer { to, response: S::failed(error) });
         }
     }

@@ -39,6 +39,9 @@ pub trait Shard: Debug + Sized {
         false
     }
 
+    /// Whether `response` is a refusal after which its receiver gives up, and which newer state might not cause.
+    fn is_final_refusal(response: &Self::Response) -> bool;
+
     /// Whether `request` is a read without which a full disk may get no room. There, the first write after each load
     /// fails, with all replies behind it. So such a read goes first, and the load stands for its confirmation.
     fn makes_room(_request: &Self::Request) -> bool {

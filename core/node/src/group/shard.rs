@@ -78,6 +78,18 @@ fn is_for_consumer(fetch: &FetchOffsets) -> bool {
     fetch.require_stable || fetch.topics.is_some()
 }
 
+/// After other errors a member joins again, and so finds the successor of a deposed coordinator.
+fn ends_member(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::FencedInstanceId
+            | ErrorCode::UnreleasedInstanceId
+            | ErrorCode::GroupMaxSizeReached
+            | ErrorCode::InconsistentGroupProtocol
+            | ErrorCode::GroupIdNotFound
+    )
+}
+
 impl Shard for GroupShard {
     type Config = (GroupConfig, Option<Arc<dyn Catalog>>);
     type Request = GroupRequest;
@@ -103,6 +115,21 @@ impl Shard for GroupShard {
             || matches!(request, GroupRequest::Share(ShareRequest::Backlog(..)))
             // Its successor would still write dead letters.
             || matches!(request, GroupRequest::Share(ShareRequest::Call(_, ShareCall::HoldDeadLetters(_))))
+    }
+
+    fn is_final_refusal(response: &GroupResponse) -> bool {
+        match response {
+            GroupResponse::Join(joined) => ends_member(joined.error),
+            GroupResponse::Sync(synced) => ends_member(synced.error),
+            GroupResponse::Heartbeat(error) => ends_member(*error),
+            GroupResponse::Commit(topics) => {
+                topics.iter().flat_map(|topic| &topic.partitions).any(|(_, error)| ends_member(*error))
+            }
+            GroupResponse::ConsumerHeartbeat(Err(refusal)) | GroupResponse::StreamsHeartbeat(Err(refusal)) => {
+                ends_member(refusal.error)
+            }
+            _ => false,
+        }
     }
 
     fn makes_room(request: &GroupRequest) -> bool {

@@ -43,6 +43,7 @@ impl TransactionCoordinator {
 
     /// Tells the shard which features the cluster has. The host calls this before each event.
     pub(crate) fn set_image(&mut self, image: &Image) {
+        self.may_probe = image.membership().supports(Feature::LeadershipProbes);
         if let (_, Some(shard)) = self.config_and_shard() {
             shard.set_keeps_histories(image.membership().supports(Feature::MarkerHistory));
             shard.set_folds_ids(image.membership().supports(Feature::FoldedIds));

@@ -65,6 +65,12 @@ impl Shard for TransactionShard {
         TransactionResponse::Failed(error)
     }
 
+    /// Every other error ends the producer or its transaction. "Not found" lets a leader abort one as hanging.
+    fn is_final_refusal(response: &TransactionResponse) -> bool {
+        matches!(response, TransactionResponse::Failed(error)
+            if !matches!(error, ErrorCode::ConcurrentTransactions | ErrorCode::CoordinatorNotAvailable))
+    }
+
     fn inherit(&mut self, previous: &mut Self) {
         Self::inherit(self, previous);
     }

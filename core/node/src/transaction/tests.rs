@@ -9,13 +9,14 @@ use kafka_protocol::protocol::Request;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::transaction::TransactionRequest;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, TRANSACTION_STATE};
-use millrace_replica::{ConnectionId, Core};
+use millrace_replica::{ConnectionId, Core, PartitionAnswer, PartitionOp};
 use millrace_storage::CrashKind;
 use millrace_types::{ErrorCode, Instant, Marker, Producer, TopicPartition, TransactionOutcome};
 
 use super::{TransactionCoordinator, TransactionEffect};
 use crate::call::{Answer, Call};
 use crate::coordinator::CoordinatorEvent;
+use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::World;
 use crate::testing::admin::text;
 
@@ -27,6 +28,8 @@ struct Broker {
     timer: Instant,
     /// The markers without an answer, each with its token and topic.
     markers: Vec<(u64, String, Marker)>,
+    /// Whether a majority has another leader, of which the coordinator has not heard.
+    is_deposed: bool,
 }
 
 impl Broker {
@@ -43,7 +46,8 @@ impl Broker {
         let topic = world.shared.directory.image().topic(TRANSACTION_STATE).expect("it was created").id;
         let core = TransactionCoordinator::for_transactions(world.view(TopicPartition::new(topic, 0)), &world.shared);
         let connection = world.connect();
-        let mut broker = Self { world, core, connection, timer: Instant::NEVER, markers: Vec::new() };
+        let mut broker =
+            Self { world, core, connection, timer: Instant::NEVER, markers: Vec::new(), is_deposed: false };
         broker.step(CoordinatorEvent::Start);
         broker.settle();
         broker
@@ -55,6 +59,11 @@ impl Broker {
         for effect in effects {
             match effect {
                 TransactionEffect::Answer { to, response } => self.world.answer(to, Answer::Transaction(response)),
+                TransactionEffect::Call { token, call: Call::Partition(_, PartitionOp::Confirm) }
+                    if self.is_deposed =>
+                {
+                    self.world.answers.insert(token, PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower));
+                }
                 TransactionEffect::Call { token, call: Call::Partition(partition, op) } => {
                     self.world.call(partition, token, op)
                 }
@@ -160,6 +169,47 @@ fn add_offsets(producer: Producer) -> AddOffsetsToTxnRequest {
 fn commit(producer: Producer) -> EndTxnRequest {
     let request = EndTxnRequest::default().with_transactional_id(id()).with_committed(true);
     request.with_producer_id(producer.id.into()).with_producer_epoch(producer.epoch)
+}
+
+/// The errors of all requests that a coordinator refuses if it has missed the latest steps of `producer`.
+fn refusals(broker: &mut Broker, producer: Producer) -> Vec<ErrorCode> {
+    let later = Producer { epoch: producer.epoch + 2, ..producer };
+    let other = Producer { id: producer.id + 1, epoch: 0 };
+    let again = init().with_producer_id(later.id.into()).with_producer_epoch(later.epoch);
+    let describe = DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text("new"))]);
+    let codes = [
+        broker.add(5, producer, &[0], true)[0].code(),
+        broker.add(3, later, &[0], false)[0].code(),
+        broker.request(3, &add_offsets(other)).error_code,
+        broker.request(4, &commit(producer)).error_code,
+        broker.request(5, &commit(producer)).error_code,
+        broker.request(5, &again).error_code,
+        broker.request(0, &describe).transaction_states[0].error_code,
+    ];
+    codes.map(ErrorCode::from_code).into()
+}
+
+#[test]
+fn a_deposed_coordinator_ends_no_producer() {
+    let story = || {
+        let mut broker = Broker::new();
+        broker.core.set_image(&broker.world.shared.directory.image());
+        let producer = broker.init();
+        let confirmed = [
+            ErrorCode::TransactionAbortable,
+            ErrorCode::ProducerFenced,
+            ErrorCode::InvalidProducerIdMapping,
+            ErrorCode::InvalidTxnState,
+            ErrorCode::InvalidTxnState,
+            ErrorCode::ProducerFenced,
+            ErrorCode::TransactionalIdNotFound,
+        ];
+        assert_eq!(refusals(&mut broker, producer), confirmed);
+        broker.is_deposed = true;
+        assert_eq!(refusals(&mut broker, producer), [ErrorCode::NotCoordinator; 7]);
+    };
+    story();
+    assert_noticed("a_deposed_coordinator_ends_no_producer", &[(Mutation::RefuseAsDeposedCoordinator, story)]);
 }
 
 #[test]

@@ -52,6 +52,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::LoadAcrossRemovals, NODE_TESTS),
     (Node::LoadUnverified, NODE_TESTS),
     (Node::FetchFromDeposedCoordinator, NODE_TESTS),
+    (Node::RefuseAsDeposedCoordinator, NODE_TESTS),
     (Node::AbortWithoutAllCoordinators, NODE_TESTS),
     (Node::JoinInheritedTransaction, NODE_TESTS),
     (Node::TakeMarkerBehindLostOne, NODE_TESTS),
