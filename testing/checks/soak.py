@@ -17,8 +17,8 @@ happened, with this outcome:
   take over its leaderships.
 - An operator's mistake. Before the finalization: one release undoes a mistake that was made on the other. After it: a
   deleted topic, deleted records and a group's reset offsets are restored while a broker is degraded.
-- A broker that stalls for up to 1.5 s. Beside the last release: all clients make progress. Once all brokers are
-  upgraded: in addition, no leader changes, and no broker is degraded.
+- An upgraded broker that stalls for up to 1.5 s. Beside the last release: all clients make progress. Once all brokers
+  are upgraded: in addition, no leader changes, and no broker is degraded.
 - A streams group. Before the finalization: it is refused, and the application counts in a classic group. After it:
   the application goes on in a streams group, and counts each record once.
 - A lopsided topic. Before the finalization: the automatic rebalance is refused, and nothing moves. After it: the
@@ -304,7 +304,7 @@ class Soak:
         self.await_health()
         if state != "mixed":
             self.wait("the preferred leaders", self.stalls.are_leaders_home)
-        with self.stalls.twice(state) as what:
+        with self.stalls.twice(state, self.upgraded()) as what:
             self.note(what)
             self.await_progress()
 
@@ -323,7 +323,8 @@ class Soak:
             if len(self.upgraded()) == len(self.cluster.brokers) - 1:
                 with self.degraded(fault):
                     self.operator.write()
-            self.stall("upgraded" if self.upgraded() == self.cluster.brokers else "mixed")
+            if self.upgraded():
+                self.stall("upgraded" if self.upgraded() == self.cluster.brokers else "mixed")
             self.pause(end - time.monotonic())
         self.cluster.binary = self.options.binary if is_new else self.options.old
         self.await_health()

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from brokers import Cluster
+from brokers import Broker, Cluster
 
 TOPICS = ("events", "orders", "invoices", "__consumer_offsets", "__transaction_state")
 # The longest stall leaves half of the timeout to a busy machine.
@@ -40,10 +40,14 @@ class Stalls:
         return [one["summary"] for one in causes if (one["kind"], one["status"]) == ("broker-degraded", "degraded")]
 
     @contextmanager
-    def twice(self, state: str) -> Iterator[str]:
-        """Stalls a broker twice, and yields what it has done. The block must give the cluster time to react."""
+    def twice(self, state: str, upgraded: list[Broker]) -> Iterator[str]:
+        """Stalls an upgraded broker twice, and yields what it has done. The block must give the cluster time to react.
+
+        Release 0.1.4 is spared: after a stall, its deposed coordinators can end a healthy producer (transactions T16).
+        """
         before = self._partitions()
-        number = self.rng.choice([row["leader"] for row in before.values() if row["leader"] is not None])
+        numbers = [self.cluster.brokers.index(broker) + 1 for broker in upgraded]
+        number = self.rng.choice([row["leader"] for row in before.values() if row["leader"] in numbers] or numbers)
         process, lengths = self.cluster.brokers[number - 1].process, [self.rng.uniform(*SECONDS) for _ in range(2)]
         assert process
         for seconds in lengths:
