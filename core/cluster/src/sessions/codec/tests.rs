@@ -266,7 +266,13 @@ fn golden() -> Vec<(&'static str, Bytes)> {
         frames.push((name, SubsystemMessage { subsystem, body: Bytes::from_static(b"body") }.frame()));
     }
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(0x70)), 3);
-    for (name, message) in samples() {
+    let Some((_, Message::Fetch(fetch))) = samples().into_iter().find(|(name, _)| *name == "fetch") else {
+        unreachable!()
+    };
+    let report = millrace_raft::MemoryReport { epoch: 5, lacks_producers: true, lacks_keys: false, idle_below: 9 };
+    let later =
+        [("fetch_in_stream", Message::Fetch(FetchRequest { stream: 7, ..fetch })), ("memory", Message::Memory(report))];
+    for (name, message) in samples().into_iter().chain(later) {
         let records = if name == "fetch_records" || name == "repair_response" {
             Bytes::from_static(b"batch")
         } else {
@@ -340,7 +346,8 @@ fn the_format_is_that_of_earlier_releases() {
     let mut rng = SeededRng::congruential(1);
     let drawn = (0..6 * generate::KINDS)
         .map(|kind| frame_of(&[generate::message(&mut rng, kind % generate::KINDS)]).to_bytes());
-    let frames = golden().into_iter().map(|(_, frame)| frame).chain(drawn.filter(|frame| frame.len() < 400));
+    let released = golden().into_iter().filter(|(name, _)| !["fetch_in_stream", "memory"].contains(name));
+    let frames = released.map(|(_, frame)| frame).chain(drawn.filter(|frame| frame.len() < 400));
     let samples = frames.map(|frame| frame.slice(9..));
     let recode = |bytes: &[u8]| {
         let frame = match decode(sealed(1, *bytes.first()?, &bytes[1..])).ok()? {
