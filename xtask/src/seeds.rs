@@ -47,9 +47,12 @@ impl Kind {
         self.option.strip_prefix("--").unwrap_or("single")
     }
 
-    /// Whether the kind has rules of its own. `--carry` and `--everything` only combine others.
-    pub(crate) fn has_mutations(&self) -> bool {
-        !["--carry", "--everything"].contains(&self.option)
+    /// Whether the kind has rules that only [`Self::mutate`] lets the simulator notice.
+    pub(crate) fn needs_mutating(&self) -> bool {
+        let only_combine_others = ["--carry", "--everything"];
+        // `cargo xtask mutations` runs the same search, in the simulator's test `broken_rules_of_restores_...`.
+        let are_tested = ["--restore", "--adoption", "--journals", "--services"];
+        !only_combine_others.contains(&self.option) && !are_tested.contains(&self.option)
     }
 
     /// Runs `seeds` seeds from `first` on, and stops at a violation.

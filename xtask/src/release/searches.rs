@@ -58,7 +58,7 @@ pub(super) fn mutations(run: &Run) -> Checked {
         let whole = Some(Finding::new(&what, "cargo xtask mutations".to_owned()));
         run.record("mutations in the crates", Failed { inputs: Vec::new(), whole })
     });
-    let kinds = KINDS.iter().filter(|kind| kind.has_mutations());
+    let kinds = KINDS.iter().filter(|kind| kind.needs_mutating());
     let simulated = each_kind(run, "mutations", kinds, |kind| kind.mutate(&simulator));
     Ok(all_passed([in_crates, simulated].into_iter()).map(drop))
 }

@@ -91,5 +91,7 @@ fn broken_rules_of_restores_adoptions_journals_and_services_are_noticed() {
             let (seed, _) = found.unwrap_or_else(|| panic!("{} survives", rule.name));
             println!("noticed {}: seed {seed} of{}", rule.name, profile.arguments());
         }
+        unbroken.retain(|_, violation| violation.is_some());
+        assert!(unbroken.is_empty(), "seeds of{} fail without a mutation: {unbroken:?}", profile.arguments());
     }
 }
