@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use super::parts::Part;
 use crate::crates::Crates;
 use crate::failures::Failure;
-use crate::programs::{Job, Programs};
+use crate::programs::{Job, Programs, SIMULATOR};
 use crate::{files, git, seeds};
 
 const STORED_SEEDS: &str = "testing/sim/seeds";
@@ -65,7 +65,7 @@ fn seed(root: &Path, line: &[&str], failure: &Failure) -> Result<(), String> {
 }
 
 fn simulate(root: &Path, arguments: &str) -> Result<(), String> {
-    let job = Job::new(&Programs::simulator(root, &[])?, arguments);
+    let job = Job::new(&Programs::optimized(root, SIMULATOR)?.binary("millrace-sim")?, arguments);
     job.run().map(drop).map_err(|_| "the seed still fails".to_owned())
 }
 
@@ -100,6 +100,19 @@ fn test(root: &Path, package: &str, name: &str, failure: &Failure) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Otherwise only the end of a whole release check would show that a test has been renamed.
+    #[test]
+    fn each_pinned_test_exists() {
+        let root = crate::root();
+        let tree = crate::tree::Tree::read(&root).unwrap();
+        let sources: String = tree.with_extension("rs").map(|file| files::read(&root.join(file)).unwrap()).collect();
+        let list = files::read(&root.join(git::FAILURES)).unwrap();
+        for pin in list.lines().filter_map(|line| line.strip_prefix("pin = \"test ")?.strip_suffix('"')) {
+            let function = pin.rsplit([' ', ':']).next().unwrap();
+            assert!(sources.contains(&format!("fn {function}(")), "{pin}");
+        }
+    }
 
     #[test]
     fn a_stored_line_gives_the_arguments_of_its_run() {
