@@ -51,7 +51,7 @@ pub struct Coordinator<S: Shard> {
     early: EarlyRequests<S::Request>,
     /// Whether all brokers answer probes (rule C4).
     pub(crate) may_probe: bool,
-    /// What waits until a majority has confirmed the leader, by token. The replica limits their number.
+    /// The reads and refusals that wait for a leadership probe, by token. The replica limits their number.
     unconfirmed: BTreeMap<u64, (ReplyTo, Unconfirmed<S>)>,
     next_token: u64,
     /// The deadline of the most recently requested timer.
