@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
     Catalog, CheckpointCursor, FetchOffsets, GroupConfig, GroupPools, GroupRequest, GroupResponse, GroupShard, Outcome,
-    ShareCall, ShareRequest, WriteResult,
+    ShareCall, ShareRequest, ShareResponse, WriteResult,
 };
 use millrace_metadata::config::OFFSETS_RETENTION_MINUTES;
 use millrace_metadata::membership::Feature;
@@ -90,6 +90,12 @@ fn ends_member(error: ErrorCode) -> bool {
     )
 }
 
+/// No client repeats such a commit. A consumer reports the error to its application, and a producer aborts.
+fn ends_commit(error: ErrorCode) -> bool {
+    ends_member(error)
+        || matches!(error, ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::StaleMemberEpoch)
+}
+
 impl Shard for GroupShard {
     type Config = (GroupConfig, Option<Arc<dyn Catalog>>);
     type Request = GroupRequest;
@@ -121,13 +127,15 @@ impl Shard for GroupShard {
         match response {
             GroupResponse::Join(joined) => ends_member(joined.error),
             GroupResponse::Sync(synced) => ends_member(synced.error),
-            GroupResponse::Heartbeat(error) => ends_member(*error),
+            GroupResponse::Heartbeat(error) | GroupResponse::Failed(error) => ends_member(*error),
             GroupResponse::Commit(topics) => {
-                topics.iter().flat_map(|topic| &topic.partitions).any(|(_, error)| ends_member(*error))
+                topics.iter().flat_map(|topic| &topic.partitions).any(|(_, error)| ends_commit(*error))
             }
-            GroupResponse::ConsumerHeartbeat(Err(refusal)) | GroupResponse::StreamsHeartbeat(Err(refusal)) => {
-                ends_member(refusal.error)
-            }
+            GroupResponse::ConsumerHeartbeat(Err(refusal))
+            | GroupResponse::StreamsHeartbeat(Err(refusal))
+            | GroupResponse::Share(ShareResponse::Heartbeat(Err(refusal))) => ends_member(refusal.error),
+            // A worker stops a job that it has lost.
+            GroupResponse::Share(ShareResponse::Lease(locks)) => locks.0.contains(&None),
             _ => false,
         }
     }

@@ -119,8 +119,7 @@ impl Host {
                 Some(Fault::TimedOut) => self.timed_out.push(token),
                 Some(Fault::Unconfirmed(_)) | None => {}
             }
-        } else if let (PartitionOp::Measure | PartitionOp::Confirm, Some(Fault::Unconfirmed(error))) = (&op, self.fault)
-        {
+        } else if let (PartitionOp::Measure, Some(Fault::Unconfirmed(error))) = (&op, self.fault) {
             let answer = Answer::Partition(PartitionAnswer::Failed(error));
             return self.step(GroupEvent::Answer { token, answer });
         }
@@ -349,24 +348,6 @@ fn a_deposed_coordinator_tells_no_offsets() {
     };
     story();
     assert_noticed("a_deposed_coordinator_tells_no_offsets", &[(Mutation::FetchFromDeposedCoordinator, story)]);
-}
-
-#[test]
-fn a_deposed_coordinator_ends_no_member() {
-    let story = || {
-        let mut host = Host::new();
-        host.core.may_probe = true;
-        let GroupRequest::Commit(outsider) = commit(&[(0, 5)], "") else { panic!("a commit") };
-        let of_member = CommitOffsets { member_id: "m".into(), generation: 3, knows_missing_group: true, ..outsider };
-        let GroupResponse::Commit(topics) = host.answer(GroupRequest::Commit(of_member.clone())) else {
-            panic!("a confirmed refusal")
-        };
-        assert_eq!(topics[0].partitions, [(0, ErrorCode::GroupIdNotFound)]);
-        host.fault = Some(Fault::Unconfirmed(ErrorCode::NotLeaderOrFollower));
-        assert_eq!(host.answer(GroupRequest::Commit(of_member)), GroupResponse::Failed(ErrorCode::NotCoordinator));
-    };
-    story();
-    assert_noticed("a_deposed_coordinator_ends_no_member", &[(Mutation::RefuseAsDeposedCoordinator, story)]);
 }
 
 #[test]

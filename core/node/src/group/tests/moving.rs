@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_coordinator::{LeaseCall, LeaseStep, ShareCall, ShareHeartbeat, ShareRequest};
 use millrace_storage::LogConfig;
 
 use super::*;
@@ -70,7 +71,7 @@ impl Hosts {
                         core.1 = due;
                     }
                 }
-                GroupEffect::Stopped => panic!("no test stops the coordinator"),
+                GroupEffect::Stopped => drop(self.cores.remove(&at)),
             }
         }
     }
@@ -240,4 +241,84 @@ fn no_timer_of_a_group_outlives_its_coordinator() {
     assert_eq!(hosts.cores[&old].0.stats().groups, 0);
     assert!(!hosts.cores[&old].0.stats().loading);
     assert!(hosts.cores.values().filter(|(core, _, _)| core.stats().groups > 0).count() == 1);
+}
+
+/// Creates groups at a coordinator that confirms its refusals. Returns the brokers, the coordinator, and requests that
+/// it refuses for good, each with a text that its response contains.
+fn with_final_refusals() -> (Hosts, usize, Vec<(GroupRequest, &'static str)>) {
+    let mut hosts = Hosts::new(1, 1);
+    let at = hosts.cluster.leader().expect("led");
+    hosts.cores.get_mut(&at).expect("it runs").0.may_probe = true;
+    hosts.member(at);
+    let GroupRequest::Commit(outsider) = commit(&[(0, 5)], "") else { panic!("a commit") };
+    let commit = |group: &str, knows_missing_group| {
+        let of_member = CommitOffsets { member_id: "m".into(), generation: 1, ..outsider.clone() };
+        GroupRequest::Commit(CommitOffsets { group: group.into(), knows_missing_group, ..of_member })
+    };
+    let GroupRequest::Join(mut other_protocol) = join() else { panic!("a join") };
+    other_protocol.protocol_type = "other".into();
+    let share = |group: &str| {
+        GroupRequest::Share(ShareRequest::Heartbeat(ShareHeartbeat {
+            group: group.into(),
+            member_id: "m".into(),
+            epoch: 0,
+            rack: None,
+            client_id: "c".into(),
+            client_host: "h".into(),
+            topics: Some(vec!["t".into()]),
+        }))
+    };
+    hosts.answer(at, share("jobs"));
+    let jobs = vec![(hosts.cluster.view(at).partition, 0)];
+    let renew = ShareCall::Lease(LeaseCall { holder: "h".into(), step: LeaseStep::Renew, jobs });
+    let renew = |group: &str| GroupRequest::Share(ShareRequest::Call(group.into(), renew.clone()));
+    let refused = vec![
+        (GroupRequest::Join(other_protocol), "InconsistentGroupProtocol"),
+        (commit("missing", true), "GroupIdNotFound"),
+        (commit("missing", false), "IllegalGeneration"),
+        (commit("members", false), "UnknownMemberId"),
+        (share("members"), "GroupIdNotFound"),
+        (renew("missing"), "GroupIdNotFound"),
+        (renew("jobs"), "LeaseAnswer([None])"),
+    ];
+    (hosts, at, refused)
+}
+
+#[test]
+fn a_deposed_coordinator_ends_no_member() {
+    let story = || {
+        let (mut hosts, old, refused) = with_final_refusals();
+        for (request, refusal) in &refused {
+            let confirmed = format!("{:?}", hosts.answer(old, request.clone()));
+            assert!(confirmed.contains(refusal), "{confirmed}");
+        }
+        hosts.cluster.isolate(old, false);
+        let waiting: Vec<_> =
+            refused.into_iter().map(|(request, refusal)| (hosts.ask(old, request), refusal)).collect();
+        hosts.next_coordinator(old);
+        hosts.run(1_000);
+        for (token, refusal) in waiting {
+            assert_eq!(hosts.responses[&token], GroupResponse::Failed(ErrorCode::NotCoordinator), "{refusal}");
+        }
+    };
+    story();
+    assert_noticed("a_deposed_coordinator_ends_no_member", &[(Mutation::RefuseAsDeposedCoordinator, story)]);
+}
+
+#[test]
+fn a_refusal_is_dropped_if_its_coordinator_stops_or_is_deposed_during_the_probe() {
+    for stops in [true, false] {
+        let (mut hosts, at, mut refused) = with_final_refusals();
+        let token = hosts.ask(at, refused.remove(0).0);
+        // A majority answers the probe, but the coordinator does not hear of it yet.
+        hosts.cluster.run(100);
+        if stops {
+            hosts.step(at, GroupEvent::Stop);
+        } else {
+            hosts.cluster.isolate(at, false);
+            hosts.cluster.run(10_000);
+        }
+        hosts.settle();
+        assert_eq!(hosts.responses[&token], GroupResponse::Failed(ErrorCode::NotCoordinator), "{stops}");
+    }
 }
