@@ -67,6 +67,13 @@ fn ignored(text: &str) -> Vec<String> {
         .collect()
 }
 
+/// Returns the text of all Rust files below `root`.
+#[cfg(test)]
+pub(crate) fn rust_sources(root: &Path) -> String {
+    let tree = Tree::read(root).unwrap();
+    tree.with_extension("rs").map(|file| fs::read_to_string(root.join(file)).unwrap()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

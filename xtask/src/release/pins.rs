@@ -105,8 +105,7 @@ mod tests {
     #[test]
     fn each_pinned_test_exists() {
         let root = crate::root();
-        let tree = crate::tree::Tree::read(&root).unwrap();
-        let sources: String = tree.with_extension("rs").map(|file| files::read(&root.join(file)).unwrap()).collect();
+        let sources = crate::tree::rust_sources(&root);
         let list = files::read(&root.join(git::FAILURES)).unwrap();
         for pin in list.lines().filter_map(|line| line.strip_prefix("pin = \"test ")?.strip_suffix('"')) {
             let function = pin.rsplit([' ', ':']).next().unwrap();

@@ -214,8 +214,7 @@ mod tests {
     fn the_tables_name_files_and_tests_that_exist() {
         let root = crate::root();
         assert!(root.join(FILESYSTEMS).exists());
-        let tree = Tree::read(&root).unwrap();
-        let sources: String = tree.with_extension("rs").map(|file| files::read(&root.join(file)).unwrap()).collect();
+        let sources = crate::tree::rust_sources(&root);
         let ignored: Vec<&str> = marked(&sources, IGNORED).collect();
         for name in SEEDED.iter().map(|(name, _)| name).chain(NOT_RUN) {
             assert!(ignored.iter().any(|ignored| ignored.contains(name)), "{name}");
