@@ -35,7 +35,7 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("the log without applications", || without_applications(root))?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {
-        step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[("MILLRACE_ALL_SEEDS", "1")]))?;
+        step("tests", || tests(root))?;
     }
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
@@ -44,6 +44,13 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
         step("fresh seeds", || seeds::few(root, None))?;
     }
     Ok(())
+}
+
+fn tests(root: &Path) -> Result<(), String> {
+    let profile = cargo::shared_profile();
+    let mut command = vec!["test", "--workspace", "--locked"];
+    command.extend(profile.as_deref());
+    cargo::run(root, &command, &[("MILLRACE_ALL_SEEDS", "1")])
 }
 
 /// Runs the checks that need no compiler.

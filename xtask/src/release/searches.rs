@@ -31,6 +31,8 @@ const SEEDED: &[(&str, u64)] = &[
 ];
 /// The tests of this file need root, so the gate may have skipped them.
 const FILESYSTEMS: &str = "storage/tests/storage/filesystems.rs";
+/// The gate runs the ignored tests of this file.
+const SWEEPS: &str = "testing/sim/tests/seeds/sweeps.rs";
 
 /// The marks of a fuzz target and of an ignored test. They are split so that this file has none.
 const TARGET: &str = concat!("bolero", "::check!");
@@ -77,7 +79,7 @@ pub(super) fn ignored(run: &Run) -> Checked {
     let programs = Programs::for_sweeps(run.root, &[SIMULATOR, CLUSTERS, SEEDED_UNITS])?;
     let tests = find(run.root, |file, source| {
         let mark = if file == FILESYSTEMS { "#[test]" } else { IGNORED };
-        marked(source, mark).filter(|name| !NOT_RUN.iter().any(|part| name.contains(part))).collect()
+        marked(source, mark).filter(|name| file != SWEEPS && !NOT_RUN.iter().any(|part| name.contains(part))).collect()
     })?;
     let check = |test: &Test| {
         let first = first_seed();
@@ -213,7 +215,7 @@ mod tests {
     #[test]
     fn the_tables_name_files_and_tests_that_exist() {
         let root = crate::root();
-        assert!(root.join(FILESYSTEMS).exists());
+        assert!(root.join(FILESYSTEMS).exists() && root.join(SWEEPS).exists());
         let sources = crate::tree::rust_sources(&root);
         let ignored: Vec<&str> = marked(&sources, IGNORED).collect();
         for name in SEEDED.iter().map(|(name, _)| name).chain(NOT_RUN) {
