@@ -80,10 +80,12 @@ def check(binary: Path, old: Path, ending: str) -> str:
                 own.remount()
             journaled = sum(path.read_bytes().count(b"x" * 40) for path in own.data.glob("journal/*.journal"))
             broker.binary = cluster.binary = binary
+            # The old release reports each write that fails between the cut and the kill.
+            earlier = len(broker.log.read_text()) if ending == "a power cut" else 0
             cluster.start(broker)
             count = sum(ledger.check() for ledger in ledgers)
             assert committed(cluster) == 7
-            assert " ERROR " not in broker.log.read_text(), broker.log.read_text()
+            assert " ERROR " not in broker.log.read_text()[earlier:], broker.log.read_text()
             broker.process.terminate()
             assert broker.process.wait(60) == 0
             cluster.run("check", str(own.data))
