@@ -120,7 +120,7 @@ impl Place {
         self.charge.account().pool().size()
     }
 
-    /// As [`Self::set`] for an answer that can be asked for again. Fails with 429 if it does not fit.
+    /// Charges `bytes` for an answer that can be asked for again. Fails with 429 if it does not fit.
     pub fn fit(&mut self, bytes: usize) -> Result<(), ServiceError> {
         grow_to(&mut self.charge, bytes).map_err(|full| too_many(&full))?;
         self.set(bytes);

@@ -43,7 +43,7 @@ pub(super) struct Place {
     pub(super) letters_of: Option<u64>,
 }
 
-/// A leader's answer about a [`Place`].
+/// A leader's answer about a queue's place in a partition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Backlog {
     /// The log start offset.
