@@ -16,8 +16,6 @@ fn a_log_that_found_no_descriptor_opens_once_the_limit_is_raised() {
     let broker = Broker::start(directory.path(), &[]);
     let mut client = broker.connect();
     assert_eq!(client.create_topic("before", 1, &[]), 0);
-    // The thread of the admin interface may still be starting, and needs descriptors for that.
-    assert_eq!(broker.metric("millrace_replicas_reopened_total"), 0.0);
     let process = Pid::from_raw(i32::try_from(broker.id()).expect("small"));
     let limit = getrlimit(Resource::Nofile);
     let before = prlimit(process, Resource::Nofile, Rlimit { current: Some(3), ..limit }).expect("a limit");

@@ -8,9 +8,10 @@ mod connection;
 mod handshake;
 mod heads;
 
+use std::io;
 use std::net::TcpListener;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use actix_http::HttpService;
@@ -23,7 +24,7 @@ use millrace_server::error::StartError;
 use millrace_server::net::bind::Acceptor;
 use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 
 pub use connection::Connection;
@@ -54,7 +55,7 @@ pub(super) struct Options {
 #[derive(Debug)]
 pub(crate) struct Server {
     stop: watch::Sender<bool>,
-    runtime: Arc<OnceLock<Handle>>,
+    runtime: Handle,
 }
 
 /// The running servers of a broker. They stop when this value is dropped.
@@ -65,7 +66,7 @@ impl Servers {
     /// The runtimes of their threads.
     #[must_use]
     pub fn runtimes(&self) -> Vec<Handle> {
-        self.0.iter().filter_map(|server| server.runtime.get().cloned()).collect()
+        self.0.iter().map(|server| server.runtime.clone()).collect()
     }
 
     /// Stops accepting, and gives pending requests a second.
@@ -86,18 +87,9 @@ impl Server {
         options: Options,
         routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     ) -> Result<Self, StartError> {
-        let sockets: std::io::Result<Vec<_>> = sockets.iter().map(TcpListener::try_clone).collect();
+        let sockets: io::Result<Vec<_>> = sockets.iter().map(TcpListener::try_clone).collect();
         let sockets = sockets.map_err(StartError::Thread)?;
-        let (stop, stopping) = watch::channel(false);
-        let runtime = Arc::default();
-        let own = Arc::clone(&runtime);
-        let run = move || {
-            if let Err(error) = system(&own).block_on(serve(sockets, options, routes, stopping)) {
-                tracing::error!(%error, "the admin interface has stopped");
-            }
-        };
-        millrace_server::metrics::spawn("http", run).map_err(StartError::Thread)?;
-        Ok(Self { stop, runtime })
+        Self::spawn("http", move |stopping| Ok(serve(Acceptor::new(&sockets)?, options, routes, stopping)))
     }
 
     /// Starts only a thread, which runs `work`. That gets a future that completes at the stop, and the stop waits for
@@ -106,45 +98,61 @@ impl Server {
         name: &str,
         work: impl FnOnce(LocalBoxFuture<'static, ()>) -> F + Send + 'static,
     ) -> Result<Self, StartError> {
+        Self::spawn(name, |stopping| Ok(async { work(Box::pin(stopped(stopping))).await }))
+    }
+
+    /// Starts a thread that runs the future from `prepare`. Waits until the thread has its descriptors, so that a
+    /// broker never runs without it.
+    fn spawn<F: Future<Output = ()>>(
+        name: &str,
+        prepare: impl FnOnce(watch::Receiver<bool>) -> io::Result<F> + Send + 'static,
+    ) -> Result<Self, StartError> {
         let (stop, stopping) = watch::channel(false);
-        let runtime = Arc::default();
-        let own = Arc::clone(&runtime);
+        let (report, outcome) = mpsc::sync_channel(1);
         let run = move || {
-            let system = system(&own);
-            system.block_on(work(Box::pin(stopped(stopping.clone()))));
-            // The stop must not wait for the runtime, whose blocking tasks may hang on the disk.
-            drop(stopping);
+            let prepared = system().and_then(|system| {
+                let work = system.block_on(async { prepare(stopping.clone()) })?;
+                Ok((system, work))
+            });
+            match prepared {
+                Ok((system, work)) => {
+                    drop(report.send(Ok(system.runtime().tokio_runtime().handle().clone())));
+                    system.block_on(work);
+                    // The stop must not wait for the runtime, whose blocking tasks may hang on the disk.
+                    drop(stopping);
+                }
+                Err(error) => drop(report.send(Err(error))),
+            }
         };
         millrace_server::metrics::spawn(name, run).map_err(StartError::Thread)?;
+        let runtime = outcome.recv().map_err(io::Error::other).flatten().map_err(StartError::Thread)?;
         Ok(Self { stop, runtime })
     }
 }
 
-/// Creates the system of this thread, and notes its `runtime`.
-fn system(runtime: &OnceLock<Handle>) -> actix_rt::SystemRunner {
-    let system = actix_rt::System::new();
-    runtime.get_or_init(|| system.runtime().tokio_runtime().handle().clone());
-    system
+/// Creates the system of this thread. `System::new` would panic if the process has no free descriptor.
+fn system() -> io::Result<actix_rt::SystemRunner> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    Ok(actix_rt::System::with_tokio_rt(|| runtime))
 }
 
 async fn serve(
-    sockets: Vec<TcpListener>,
+    listener: Acceptor,
     options: Options,
     routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     stopping: watch::Receiver<bool>,
-) -> std::io::Result<()> {
-    let answer = answerer(routes, stopping.clone()).await?;
-    let listener = Acceptor::new(&sockets)?;
-    drop(sockets);
-    accept::run(listener, Rc::new(options), Rc::new(answer), stopped(stopping.clone())).await;
-    Ok(())
+) {
+    match answerer(routes, stopping.clone()).await {
+        Ok(answer) => accept::run(listener, Rc::new(options), Rc::new(answer), stopped(stopping)).await,
+        Err(error) => tracing::error!(%error, "the admin interface has stopped"),
+    }
 }
 
 /// Returns the function that serves `routes` on one connection.
 async fn answerer(
     routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     stopping: watch::Receiver<bool>,
-) -> std::io::Result<impl Fn(ConnectionStream) -> accept::ConnectionTask> {
+) -> io::Result<impl Fn(ConnectionStream) -> accept::ConnectionTask> {
     let app = App::new().configure(routes).wrap_fn(|request, routes| {
         request.conn_data::<Rc<Connection>>().into_iter().for_each(|connection| connection.begin_request());
         routes.call(request)
@@ -156,7 +164,7 @@ async fn answerer(
         .graceful_shutdown_signal(move || stopped(stopping.clone()))
         .on_connect_ext(|wire: &ConnectionStream, data| drop(data.insert(Rc::clone(&wire.connection))))
         .finish(map_config(app, |()| AppConfig::default()));
-    let service = factory.new_service(()).await.map_err(|()| std::io::Error::other("its routes cannot be built"))?;
+    let service = factory.new_service(()).await.map_err(|()| io::Error::other("its routes cannot be built"))?;
     Ok(move |wire: ConnectionStream| -> accept::ConnectionTask {
         let answering = service.call((wire, actix_http::Protocol::Http1, None));
         Box::pin(async { drop(answering.await) })
@@ -172,6 +180,12 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    #[test]
+    fn a_thread_that_cannot_prepare_fails_the_start() {
+        let failed = Server::spawn("http", |_| Err::<std::future::Ready<()>, _>(io::Error::other("no descriptor")));
+        assert!(matches!(failed, Err(StartError::Thread(cause)) if cause.to_string() == "no descriptor"));
+    }
 
     #[actix_web::test]
     async fn an_idle_connection_is_closed_after_twelve_seconds() {
