@@ -74,6 +74,7 @@ def check(binary: Path, old: Path, ending: str) -> str:
                 broker.process.terminate()
                 assert broker.process.wait(60) == 0
             elif ending == "a power cut":
+                assert " ERROR " not in broker.log.read_text(), broker.log.read_text()
                 own.cut()
             broker.kill()
             if ending == "a power cut":
