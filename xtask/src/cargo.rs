@@ -2,6 +2,11 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
+use std::sync::LazyLock;
+
+/// The option for the profile in `XTASK_PROFILE`. `.ci/run` sets it, so that all its steps share one build.
+pub(crate) static SHARED_PROFILE: LazyLock<Option<String>> =
+    LazyLock::new(|| std::env::var("XTASK_PROFILE").ok().map(|name| format!("--profile={name}")));
 
 /// Builds a cargo command that runs in `root`. Uses the binary in `$CARGO` if set, and otherwise `cargo` from `PATH`.
 fn command(root: &Path, arguments: &[&str]) -> Command {
@@ -16,9 +21,9 @@ fn command(root: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Returns the option for the profile in `XTASK_PROFILE`. `.ci/run` sets it, so that all its steps share one build.
-pub(crate) fn shared_profile() -> Option<String> {
-    std::env::var("XTASK_PROFILE").ok().map(|name| format!("--profile={name}"))
+/// Returns the arguments of `command`, and then the option for the shared profile.
+pub(crate) fn in_shared_profile<'a>(command: &[&'a str]) -> Vec<&'a str> {
+    command.iter().copied().chain(SHARED_PROFILE.as_deref()).collect()
 }
 
 /// Runs cargo and shows its output.

@@ -47,9 +47,7 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
 }
 
 fn tests(root: &Path) -> Result<(), String> {
-    let profile = cargo::shared_profile();
-    let mut command = vec!["test", "--workspace", "--locked"];
-    command.extend(profile.as_deref());
+    let command = cargo::in_shared_profile(&["test", "--workspace", "--locked"]);
     cargo::run(root, &command, &[("MILLRACE_ALL_SEEDS", "1")])
 }
 
@@ -71,9 +69,8 @@ fn without_applications(root: &Path) -> Result<(), String> {
 }
 
 fn clippy_of(root: &Path, selection: &[&str]) -> Result<(), String> {
-    let profile = cargo::shared_profile();
-    let mut command = [&["clippy", "--quiet", "--locked"], selection].concat();
-    command.extend(profile.as_deref());
+    let mut command = cargo::in_shared_profile(&["clippy", "--quiet", "--locked"]);
+    command.extend(selection);
     command.extend(["--", "-D", "warnings"]);
     cargo::run(root, &command, &[])
 }

@@ -66,7 +66,7 @@ impl Programs {
     /// Builds the test programs that the arguments `selection` name, with the profile `sim`. In CI, its own profile
     /// is optimized enough.
     pub(crate) fn optimized(root: &Path, selection: &[&str]) -> Result<Self, String> {
-        if cargo::shared_profile().is_some() {
+        if cargo::SHARED_PROFILE.is_some() {
             return Self::build(root);
         }
         Self::built_by(root, &[&["test", "--no-run", "--profile", "sim"], selection].concat(), &[])
@@ -101,9 +101,8 @@ impl Programs {
     }
 
     fn built_by(root: &Path, command: &[&str], environment: &[(&str, &str)]) -> Result<Self, String> {
-        let profile = cargo::shared_profile();
-        let mut arguments = [command, &["--locked", "--message-format", "json-render-diagnostics"]].concat();
-        arguments.extend(profile.as_deref());
+        let mut arguments = cargo::in_shared_profile(command);
+        arguments.extend(["--locked", "--message-format", "json-render-diagnostics"]);
         let messages = cargo::output_in(root, &arguments, environment)?;
         let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<Value>().flatten();
         let program = |artifact: Value| {
