@@ -75,6 +75,8 @@ fn a_relayed_request_needs_a_member_with_its_own_certificate() {
     let principal = "User:alice".to_owned();
     let host = "192.0.2.1".to_owned();
     let relay = Relay { cluster_id, from: BrokerId(1), to: me, principal, host };
+    let released = br#"{"clusterId":"c","from":1,"to":7,"principal":"User:alice","host":"192.0.2.1"}"#;
+    assert_eq!(relay.frame()[8..], [&[1, 7][..], released].concat());
     assert_eq!(Relay::read(&relay.frame().slice(LENGTH_LEN..)), Some(relay.clone()));
     assert_eq!(Relay::read(&keepalive_frame(1).slice(LENGTH_LEN..)), None);
     let check = |relay: Relay, uri: Option<&str>| relay.check(&image, me, uri.map(name).as_ref());

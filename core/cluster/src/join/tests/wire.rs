@@ -101,6 +101,31 @@ fn the_format_is_stable_and_a_later_version_is_answered() {
 }
 
 #[test]
+fn the_callees_frames_and_their_proofs_are_stable() {
+    let keys = ring(&["01"]).unwrap();
+    let proof = |step: u8, message: &str| {
+        keys.prove(&[&b"millrace knock 1"[..], &[step], &[1; 16], &[2; 16], message.as_bytes()].concat())
+    };
+    let (_, first) = Exchange::call(Some(&keys), [1; 16]);
+    let (called, second) = Exchange::accept(Some(&keys), [2; 16], received(first)).unwrap();
+    assert_eq!(second[8..], [&[1, 6, 0, 1][..], &[2; 16], &proof(2, "")].concat());
+    let unformatted = concat!(
+        r#"{"blank":{"directory":"00000000-0000-0000-0000-000000000001","address":{"host":"a","port":1},"#,
+        r#""names":null,"seeds":[{"name":{"host":"b","port":2},"leadsTo":"00000000-0000-0000-0000-000000000002"}]}}"#
+    );
+    let bound = concat!(
+        r#"{"bound":{"clusterId":"c","founder":"00000000-0000-0000-0000-000000000001","#,
+        r#""directory":"00000000-0000-0000-0000-000000000002","mayYield":false,"verdict":{"admitted":3},"#,
+        r#""contacts":[{"broker":2,"directory":"00000000-0000-0000-0000-000000000002","incarnation":1,"#,
+        r#""address":{"host":"b","port":2}}]}}"#
+    );
+    for released in [unformatted, bound] {
+        let fourth = called.answer(&serde_json::from_str(released).unwrap());
+        assert_eq!(fourth[8..], [&[1, 6][..], &proof(4, released), released.as_bytes()].concat());
+    }
+}
+
+#[test]
 fn breaking_the_rule_of_the_key_is_noticed() {
     assert_noticed(
         "breaking_the_rule_of_the_key_is_noticed",
