@@ -35,6 +35,7 @@ mod force;
 mod force_metadata;
 mod garbage;
 mod garbage_batches;
+mod garbage_http;
 mod garbage_requests;
 #[cfg(target_os = "linux")]
 mod growth;
