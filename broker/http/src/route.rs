@@ -140,8 +140,8 @@ pub fn key(path: &str) -> &str {
 
 /// Returns the topic in the path of a route that needs a permission on a topic.
 ///
-/// The router has decoded the path once, and a handler's parameter is decoded a second time. So `%%36%31` names the
-/// topic `a`. The permission must be checked for that name, so this function uses the handlers' decoder.
+/// The router leaves `%25`, `%2F` and `%2B` in the path, and a handler's parameter has them decoded. The permission
+/// must be checked for the name that the handler gets, so this function uses the handlers' decoder.
 pub fn topic(path: &str) -> String {
     static TOPIC: LazyLock<ResourceDef> = LazyLock::new(|| ResourceDef::prefix("/api/v1/topics/{name}"));
     let mut parameters = Path::new(path);

@@ -250,8 +250,9 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     assert_eq!((&session["role"], &session["topic_operations"]), (&json!("observer"), &json!(["READ", "DESCRIBE"])));
     assert_eq!((alice.get("topics/mine/explain").status, alice.get("/metrics").status), (200, 200));
     assert_eq!(alice.send("POST", "cluster/finalize", &Value::Null).body["error"], "CLUSTER_AUTHORIZATION_FAILED");
-    // `%%36%44` is decoded twice, and becomes `m`.
-    assert_eq!(alice.get("topics/%%36%44ine/explain").status, 200, "the ACLs of the decoded name apply");
+    // `%6D` is `m`. `%%36%44` is `%6D`, and is not decoded again.
+    let statuses = ["%6Dine", "%%36%44ine"].map(|name| alice.get(&format!("topics/{name}/explain")).status);
+    assert_eq!(statuses, [200, 403], "the ACLs of the decoded name apply");
 
     cluster.broker(2).send(rustix::process::Signal::KILL);
     until("the majority is lost", || alice.get("/health/ready").body.get("reason").map(drop));
