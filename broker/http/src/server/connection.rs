@@ -39,6 +39,8 @@ pub struct Connection {
     pub(crate) is_closing: Cell<bool>,
     /// Notified when the client closes its side. The HTTP library lets a handler go on then.
     pub hung_up: Notify,
+    /// Notified when the handling of a request begins.
+    pub(super) request_begun: Notify,
     /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
     pipelined: Cell<usize>,
 }
@@ -60,6 +62,7 @@ impl Connection {
             place: RefCell::new(None),
             is_closing: Cell::new(false),
             hung_up: Notify::new(),
+            request_begun: Notify::new(),
             pipelined: Cell::new(0),
         }
     }
@@ -92,6 +95,7 @@ impl Connection {
 
     /// Notes that the handling of a request begins.
     pub(super) fn begin_request(&self) {
+        self.request_begun.notify_one();
         self.pipelined.update(|count| count.saturating_sub(1));
     }
 

@@ -26,6 +26,7 @@ use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 pub use connection::Connection;
 use connection::ConnectionStream;
@@ -158,7 +159,9 @@ async fn answerer(
         routes.call(request)
     });
     let factory = HttpService::build()
-        .client_request_timeout(FIRST_REQUEST_TIMEOUT)
+        // The library would also time the next head while a request runs. After an empty line behind a body, it would
+        // then answer 408 to a write that succeeds. So only the first head has a limit, which is below.
+        .client_request_timeout(Duration::ZERO)
         .keep_alive(IDLE_TIMEOUT)
         .client_disconnect_timeout(CLOSE_TIMEOUT)
         .graceful_shutdown_signal(move || stopped(stopping.clone()))
@@ -166,8 +169,15 @@ async fn answerer(
         .finish(map_config(app, |()| AppConfig::default()));
     let service = factory.new_service(()).await.map_err(|()| io::Error::other("its routes cannot be built"))?;
     Ok(move |wire: ConnectionStream| -> accept::ConnectionTask {
+        let connection = Rc::clone(&wire.connection);
         let answering = service.call((wire, actix_http::Protocol::Http1, None));
-        Box::pin(async { drop(answering.await) })
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = answering => {}
+                Err(_) = timeout(FIRST_REQUEST_TIMEOUT, connection.request_begun.notified()) => {}
+            }
+        })
     })
 }
 
@@ -178,6 +188,7 @@ async fn stopped(mut stopping: watch::Receiver<bool>) {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::{Instant, sleep};
 
     use super::*;
 
@@ -187,22 +198,48 @@ mod tests {
         assert!(matches!(failed, Err(StartError::Thread(cause)) if cause.to_string() == "no descriptor"));
     }
 
+    /// Sends `request` to a server whose route `/slow` takes 20 s. Returns all that it answers, and the seconds until it
+    /// closes the connection.
+    async fn exchange(request: &str) -> (String, u64) {
+        let (_stop, stopping) = watch::channel(false);
+        let (mut client, server) = tokio::io::duplex(1_024);
+        let slow = async || {
+            sleep(Duration::from_secs(20)).await;
+            "done"
+        };
+        let routes = move |config: &mut ServiceConfig| _ = config.route("/slow", actix_web::web::to(slow));
+        let answer = answerer(Box::new(routes), stopping).await.unwrap();
+        let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
+        actix_rt::spawn(answer(ConnectionStream::new(Box::new(server), connection, false)));
+        let began = Instant::now();
+        let mut response = String::new();
+        client.write_all(request.as_bytes()).await.unwrap();
+        timeout(Duration::from_secs(60), client.read_to_string(&mut response)).await.unwrap().unwrap();
+        (response, began.elapsed().as_secs())
+    }
+
     #[actix_web::test]
     async fn an_idle_connection_is_closed_after_twelve_seconds() {
         tokio::time::pause();
-        let (_stop, stopping) = watch::channel(false);
-        let (mut client, server) = tokio::io::duplex(1_024);
-        let answer = answerer(Box::new(|_| {}), stopping).await.unwrap();
-        actix_rt::spawn(answer(ConnectionStream::new(
-            Box::new(server),
-            Rc::new(Connection::new([127, 0, 0, 1].into())),
-            false,
-        )));
-        let began = tokio::time::Instant::now();
-        let mut response = String::new();
-        client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
-        tokio::time::timeout(Duration::from_secs(60), client.read_to_string(&mut response)).await.unwrap().unwrap();
+        let (response, seconds) = exchange("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
         assert!(response.starts_with("HTTP/1.1 404"), "{response}");
-        assert!((11..13).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+        assert!((11..13).contains(&seconds), "{seconds}");
+    }
+
+    #[actix_web::test]
+    async fn a_connection_without_a_whole_first_head_is_closed_after_five_seconds() {
+        tokio::time::pause();
+        for request in ["", "GET / HT"] {
+            assert_eq!(exchange(request).await, (String::new(), 5), "{request:?}");
+        }
+    }
+
+    #[actix_web::test]
+    async fn the_start_of_another_head_does_not_end_a_running_request() {
+        tokio::time::pause();
+        for next in ["\r\n", "GET / HT"] {
+            let (response, _) = exchange(&format!("GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\n{next}")).await;
+            assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("done"), "{next:?}: {response}");
+        }
     }
 }
