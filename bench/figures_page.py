@@ -128,6 +128,7 @@ def page(subject: Mapping[str, str], results: Mapping[str, Any]) -> str:
         "![Throughput of Millrace and Kafka with one broker](../bench/results/one-broker.svg)",
         medians(results["one-broker"], ["throughput", "p99", "cpu", "written", "writes-per-second"]),
         prose("In runs of seconds, Kafka never waits for the write-back of its page cache, but in a minute it has to:"),
+        "![Throughput of Millrace and Kafka over a minute](../bench/results/one-minute.svg)",
         medians(results["one-minute"], ["throughput", "p99", "cpu", "written", "writes-per-second"]),
         "## Three brokers",
         prose(
