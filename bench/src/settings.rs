@@ -20,7 +20,8 @@ pub(crate) fn summary(settings: &Settings) -> String {
 
 fn explained(name: &str, value: &str) -> String {
     match (name, value) {
-        (FLUSH, "1") => "1 (flushes before it acknowledges)".to_owned(),
+        // The cluster tells only its setting. The brokers of `millrace dev` ignore it.
+        (FLUSH, "1") => "1 (asks for a flush before the answer)".to_owned(),
         (FLUSH, _) => format!("{value} (acknowledges before the flush)"),
         (_, "") => "empty".to_owned(),
         _ => value.to_owned(),
@@ -104,7 +105,7 @@ mod tests {
         let a = run("A", &[("a.b", "1"), (FLUSH, "9"), ("brokers", "3")]);
         let b = run("B", &[("a.b", "2"), (FLUSH, "1"), ("brokers", "3"), ("own.key", "x")]);
         let expected = [
-            "flush.messages: A has 9 (acknowledges before the flush), B has 1 (flushes before it acknowledges)",
+            "flush.messages: A has 9 (acknowledges before the flush), B has 1 (asks for a flush before the answer)",
             "a.b: A has 1, B has 2",
             "only B has the keys own.key",
         ];
