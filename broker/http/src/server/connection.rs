@@ -8,19 +8,28 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use actix_web::body::{BodySize, BoxBody, MessageBody};
+use actix_web::web::Bytes;
 use millrace_pools::{Charge, Owner, Pool};
 use millrace_server::config::ADMIN_LISTENER_NAME;
 use millrace_server::tls::Failure;
 use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
+use tokio::time::{Sleep, sleep};
 
 use super::heads::RequestCounter;
+use super::{HEAD_TIMEOUT, IDLE_TIMEOUT};
 
 /// The most requests that a client may send ahead of their turn. The HTTP library parses all that fit into its read
 /// buffer. Without this bound, their headers would take more than 10 MB for each connection.
 const PIPELINED_MAX: usize = 32;
+
+/// The longest time from an answer until the next head is whole. Each byte of a head restarts the library's timer for
+/// idle connections, so without this limit a head that arrives byte by byte would hold its connection for good.
+const NEXT_HEAD_TIMEOUT: Duration = IDLE_TIMEOUT.saturating_add(HEAD_TIMEOUT);
 
 /// The facts about a connection that its requests need.
 #[derive(Debug)]
@@ -43,6 +52,35 @@ pub struct Connection {
     pub(super) request_begun: Notify,
     /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
     pipelined: Cell<usize>,
+    /// The number of [`RunningRequest`]s.
+    running: Cell<usize>,
+}
+
+/// A request, from the start of its handling to the end of its answer's body.
+pub(super) struct RunningRequest(Rc<Connection>);
+
+impl Drop for RunningRequest {
+    fn drop(&mut self) {
+        self.0.running.update(|count| count - 1);
+    }
+}
+
+/// The body of an answer, which keeps its request running.
+pub(super) struct AnswerBody {
+    pub(super) body: BoxBody,
+    pub(super) _request: Option<RunningRequest>,
+}
+
+impl MessageBody for AnswerBody {
+    type Error = <BoxBody as MessageBody>::Error;
+
+    fn size(&self) -> BodySize {
+        self.body.size()
+    }
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>> {
+        Pin::new(&mut self.body).poll_next(cx)
+    }
 }
 
 /// The clients whose connections count together.
@@ -64,6 +102,7 @@ impl Connection {
             hung_up: Notify::new(),
             request_begun: Notify::new(),
             pipelined: Cell::new(0),
+            running: Cell::new(0),
         }
     }
 
@@ -94,9 +133,11 @@ impl Connection {
     }
 
     /// Notes that the handling of a request begins.
-    pub(super) fn begin_request(&self) {
+    pub(super) fn begin_request(self: &Rc<Self>) -> RunningRequest {
         self.request_begun.notify_one();
         self.pipelined.update(|count| count.saturating_sub(1));
+        self.running.update(|count| count + 1);
+        RunningRequest(Rc::clone(self))
     }
 
     /// Returns the address by which connections are counted. One IPv6 client usually has a whole /64 network.
@@ -143,12 +184,15 @@ pub(super) struct ConnectionStream {
     pub(super) connection: Rc<Connection>,
     /// `None` if requests are not counted.
     heads: Option<RequestCounter>,
+    /// Runs from the last bytes that were sent.
+    head_timer: Pin<Box<Sleep>>,
 }
 
 impl ConnectionStream {
     /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
     pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
-        Self { stream, connection, heads: is_bounded.then(RequestCounter::new) }
+        let head_timer = Box::pin(sleep(NEXT_HEAD_TIMEOUT));
+        Self { stream, connection, heads: is_bounded.then(RequestCounter::new), head_timer }
     }
 
     fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
@@ -163,6 +207,9 @@ impl ConnectionStream {
 
 impl AsyncRead for ConnectionStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.connection.running.get() == 0 && self.head_timer.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))
             .inspect_err(|error| _ = report(error, &self.connection))?;
@@ -175,7 +222,9 @@ impl AsyncRead for ConnectionStream {
 
 impl AsyncWrite for ConnectionStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
+        self.head_timer.set(sleep(NEXT_HEAD_TIMEOUT));
+        Poll::Ready(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -202,15 +251,15 @@ mod tests {
         to_evict(&(0..).zip(&connections).collect::<Vec<_>>())
     }
 
-    #[test]
-    fn requests_are_counted_across_reads_until_they_are_handled() {
+    #[actix_web::test]
+    async fn requests_are_counted_across_reads_until_they_are_handled() {
         let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
         let mut wire = ConnectionStream::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
         let with_proxy = "PUT /H HHTTP/1.1\r\nVia: HTTP/1.1 proxy\r\nContent-Length: 4\r\n\r\n{\n\n}";
         let mut requests = [with_proxy, "GET / HTTP/1.0\n\n"].into_iter().cycle();
         let mut send = || requests.next().unwrap().as_bytes().chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());
         assert!((0..PIPELINED_MAX).all(|_| send()));
-        connection.begin_request();
+        drop(connection.begin_request());
         assert_eq!([send(), send()], [true, false]);
     }
 

@@ -29,10 +29,10 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 pub use connection::Connection;
-use connection::ConnectionStream;
+use connection::{AnswerBody, ConnectionStream};
 
-/// The time limit for the headers of a connection's first request.
-const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a client has to send the head of a request.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long an idle connection stays open. A request that crosses the close fails, so this is above the 5 s for which
 /// many clients reuse a connection, and is no usual interval of polling. It is short, since new connections may wait.
@@ -155,12 +155,14 @@ async fn answerer(
     stopping: watch::Receiver<bool>,
 ) -> io::Result<impl Fn(ConnectionStream) -> accept::ConnectionTask> {
     let app = App::new().configure(routes).wrap_fn(|request, routes| {
-        request.conn_data::<Rc<Connection>>().into_iter().for_each(|connection| connection.begin_request());
-        routes.call(request)
+        let running = request.conn_data::<Rc<Connection>>().map(Connection::begin_request);
+        let answer = routes.call(request);
+        async { Ok(answer.await?.map_body(|_, body| AnswerBody { body, _request: running })) }
     });
     let factory = HttpService::build()
         // The library would also time the next head while a request runs. After an empty line behind a body, it would
-        // then answer 408 to a write that succeeds. So only the first head has a limit, which is below.
+        // then answer 408 to a write that succeeds. So the first head is timed below, and `ConnectionStream` times
+        // the later ones.
         .client_request_timeout(Duration::ZERO)
         .keep_alive(IDLE_TIMEOUT)
         .client_disconnect_timeout(CLOSE_TIMEOUT)
@@ -175,7 +177,7 @@ async fn answerer(
             tokio::select! {
                 biased;
                 _ = answering => {}
-                Err(_) = timeout(FIRST_REQUEST_TIMEOUT, connection.request_begun.notified()) => {}
+                Err(_) = timeout(HEAD_TIMEOUT, connection.request_begun.notified()) => {}
             }
         })
     })
@@ -187,7 +189,10 @@ async fn stopped(mut stopping: watch::Receiver<bool>) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use actix_web::HttpResponse;
+    use actix_web::web::{Bytes, to};
+    use futures_util::FutureExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio::time::{Instant, sleep};
 
     use super::*;
@@ -198,19 +203,34 @@ mod tests {
         assert!(matches!(failed, Err(StartError::Thread(cause)) if cause.to_string() == "no descriptor"));
     }
 
-    /// Sends `request` to a server whose route `/slow` takes 20 s. Returns all that it answers, and the seconds until it
-    /// closes the connection.
-    async fn exchange(request: &str) -> (String, u64) {
-        let (_stop, stopping) = watch::channel(false);
-        let (mut client, server) = tokio::io::duplex(1_024);
+    /// Connects to a server whose route `/slow` takes 20 s. `/stream` takes as long for its body, and the answer of
+    /// `/large` does not fit into the connection.
+    async fn connect() -> DuplexStream {
+        let (stop, stopping) = watch::channel(false);
+        let (client, server) = tokio::io::duplex(1_024);
         let slow = async || {
             sleep(Duration::from_secs(20)).await;
             "done"
         };
-        let routes = move |config: &mut ServiceConfig| _ = config.route("/slow", actix_web::web::to(slow));
+        let body = move || async move { Ok::<_, io::Error>(Bytes::from(slow().await)) };
+        let stream = move || async move { HttpResponse::Ok().streaming(futures_util::stream::once(body())) };
+        let large = async || format!("{:>5000}", "done");
+        let routes = move |config: &mut ServiceConfig| {
+            config.route("/slow", to(slow)).route("/stream", to(stream)).route("/large", to(large));
+        };
         let answer = answerer(Box::new(routes), stopping).await.unwrap();
         let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
-        actix_rt::spawn(answer(ConnectionStream::new(Box::new(server), connection, false)));
+        let answering = answer(ConnectionStream::new(Box::new(server), connection, false));
+        actix_rt::spawn(async move {
+            answering.await;
+            drop(stop);
+        });
+        client
+    }
+
+    /// Sends `request`. Returns all that the server answers, and the seconds until it closes the connection.
+    async fn exchange(request: &str) -> (String, u64) {
+        let mut client = connect().await;
         let began = Instant::now();
         let mut response = String::new();
         client.write_all(request.as_bytes()).await.unwrap();
@@ -221,9 +241,11 @@ mod tests {
     #[actix_web::test]
     async fn an_idle_connection_is_closed_after_twelve_seconds() {
         tokio::time::pause();
-        let (response, seconds) = exchange("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
-        assert!(response.starts_with("HTTP/1.1 404"), "{response}");
-        assert!((11..13).contains(&seconds), "{seconds}");
+        for next in ["", "GET / HT"] {
+            let (response, seconds) = exchange(&format!("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n{next}")).await;
+            assert!(response.starts_with("HTTP/1.1 404"), "{next:?}: {response}");
+            assert!((11..13).contains(&seconds), "{next:?}: {seconds}");
+        }
     }
 
     #[actix_web::test]
@@ -240,6 +262,36 @@ mod tests {
         for next in ["\r\n", "GET / HT"] {
             let (response, _) = exchange(&format!("GET /slow HTTP/1.1\r\nHost: localhost\r\n\r\n{next}")).await;
             assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("done"), "{next:?}: {response}");
+        }
+    }
+
+    #[actix_web::test]
+    async fn a_later_head_that_arrives_byte_by_byte_is_cut_off() {
+        tokio::time::pause();
+        let mut client = connect().await;
+        let began = Instant::now();
+        client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\nGET /").await.unwrap();
+        while client.write_all(b"a").await.is_ok() && began.elapsed().as_secs() < 60 {
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert!((17..20).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    }
+
+    #[actix_web::test]
+    async fn a_head_is_in_time_while_the_previous_answer_is_not_sent() {
+        tokio::time::pause();
+        for path in ["/slow", "/stream", "/large"] {
+            let mut client = connect().await;
+            client.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();
+            let mut response = Vec::new();
+            for _ in 0..19 {
+                sleep(Duration::from_secs(1)).await;
+                let _part = (&mut client).take(200).read_to_end(&mut response).now_or_never();
+            }
+            client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+            client.read_to_end(&mut response).await.unwrap();
+            let response = String::from_utf8(response).unwrap();
+            assert!(response.contains("done") && response.contains("HTTP/1.1 404"), "{path}: {response}");
         }
     }
 }
