@@ -262,7 +262,9 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
 /// The group `a` also reads the topic `other`, whose record must not count for alice.
 fn samples_leave_out_what_the_acls_hide(root: &Http, alice: &Http) {
     let rows = |client: &Http| client.get("groups").body["groups"].clone();
-    until("a sample with the record", || (rows(root)[0]["lag"] == 1 && rows(root)[1]["lag"] == 0).then_some(()));
+    // A broker that has just started has no trend: it stores no sample before its clock is confirmed (rule V10).
+    let is_stored = |row: &Value, lag: i64| row["lag"] == lag && row["trend"] != json!([]);
+    until("a sample with the record", || (is_stored(&rows(root)[0], 1) && is_stored(&rows(root)[1], 0)).then_some(()));
     let a = &rows(alice)[0];
     let b = &rows(alice)[1];
     assert_eq!((&a["lag"], &a["topics"], &a["trend"]), (&json!(0), &json!(["mine"]), &json!([])), "{a}");

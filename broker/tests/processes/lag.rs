@@ -331,7 +331,8 @@ fn check_samples(cluster: &Cluster) {
     let sampled = |id: usize| {
         let (_, list) = cluster.broker(id).json("GET", "/api/v1/groups?sort=lag", "");
         let lags: Vec<Value> = list["groups"].as_array()?.iter().map(|group| group["lag"].clone()).collect();
-        (lags == [2, 5, 8, 8]).then_some(())
+        // A sample enters the trend only once the broker's clock is confirmed (rule V10).
+        (lags == [2, 5, 8, 8] && list["groups"][1]["trend"] != json!([])).then_some(())
     };
     until("a sample of all groups", || sampled(2).and_then(|()| sampled(1)).and_then(|()| sampled(3)));
     let page = get(cluster, "groups?topic=t&sort=-lag&offset=2&limit=5");
